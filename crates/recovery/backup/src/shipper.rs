@@ -22,6 +22,8 @@
 //! - A member continues a timeline only if its own Raft log has the entry that the timeline ends
 //!   with, and if its cluster has one of the timeline's peer addresses. It never writes to or
 //!   deletes from any other timeline.
+//! - Only the name of a segment identifies an entry. A full backup therefore waits for a segment
+//!   that reaches it, and a timeline that ends with a full backup alone is not continued.
 //! - An object is deleted when a larger one that was read back covers it, or by
 //!   [`crate::retention`].
 //! - Each kind of operation has its own requests, deadlines, pauses and error state, so none blocks
@@ -44,6 +46,7 @@ mod markers;
 mod member;
 mod notes;
 mod point;
+mod readiness;
 mod report;
 mod responses;
 mod round;
@@ -63,7 +66,8 @@ use self::{
     safeguards::Safeguards, upkeep::Upkeep,
 };
 pub use self::{
-    event::{Event, LogState, Request, Response, Work},
+    event::{Event, LogState, Request, Response, Snapshot, Work},
+    readiness::Readiness,
     settings::Settings,
     status::{Aspect, Doing, Problem, Status},
 };
@@ -151,6 +155,10 @@ impl Shipper {
             Event::Done { number, response } => {
                 if let Some(call) = self.cx.calls.end(number) {
                     self.handle_response(call, response);
+                } else if let Response::Snapshot(snapshot) = response
+                    && !self.identity.is_foreign(&snapshot.timeline)
+                {
+                    full_backup::publish_late(&mut self.cx, snapshot);
                 }
             }
             Event::Hash { index, hash } => self.notes.hashed(index, hash),
@@ -172,6 +180,9 @@ impl Shipper {
 
         if self.cx.member.state.time_ms > 0 {
             self.review();
+            if let Some(active) = &mut self.active {
+                self.full_backups.publish(&mut self.cx, active);
+            }
             self.list();
             if let Some(active) = &mut self.active {
                 active.ship(&mut self.cx, &self.point.commits);
@@ -281,6 +292,7 @@ impl Shipper {
         self.comparisons.review = None;
         self.cx.list_now();
         self.cx.schedule.changed = None;
+        self.full_backups.leave();
         self.upkeep.leave();
         self.cx.calls.forget_active();
     }

@@ -86,8 +86,9 @@ checks! {
     Revisions = "backup: revisions never repeat";
     SilentFall = "restore: a revision never falls in silence";
     MemberKept = "restore: no member's data is deleted";
-    Installations = "backup: one installation never changes what another restores";
+    Installations = "backup: one installation never takes over what another restores";
     ClonedBackup = "backup: a cloned volume leaves its original's backup alone";
+    RolledBackBackup = "backup: a rolled-back or wiped volume continues no other history";
     BackupLiveness = "backup: complete and healthy after faults stop";
     Availability = "single fault: no request on the quorum fails";
     Failover = "single fault: requests wait no longer than promised";

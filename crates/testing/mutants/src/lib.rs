@@ -190,6 +190,14 @@ mutants! {
         "a member keeps its restore point, and stays healthy, after an object that leads there was lost";
     AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper", LastCopy, Rare,
         "a new timeline supersedes every older one with the same cluster ID, even after an empty restart";
+    BackupBeforeReady = "backup-before-ready", "oxetcd", "backup::shipper", RolledBackBackup, Common,
+        "a timeline begins with an entry that every new cluster has, so a wiped member continues it";
+    LaterObjectsIgnored = "later-objects-ignored", "oxetcd", "backup::shipper", RolledBackBackup, Common,
+        "a leader fills a gap in a timeline without comparing the objects after it";
+    FullBackupAhead = "full-backup-ahead", "oxetcd", "backup::shipper", RolledBackBackup, Common,
+        "a full backup is published before a segment reaches it, so a rollback goes unreported";
+    FullBackupTrusted = "full-backup-trusted", "oxetcd", "backup::shipper", RolledBackBackup, Common,
+        "a timeline is continued because the index and term of its last full backup match";
     CloneContinuesBackup = "clone-continues-backup", "oxetcd", "backup::succession", ClonedBackup, Common,
         "a cloned volume at another address continues the backup, because it has its original's stored address";
     RunningClusterSuperseded = "running-cluster-superseded", "oxetcd", "backup::lineage", LastCopy, Common,
@@ -298,9 +306,9 @@ mutants! {
         "one of several voters accepts the Raft messages of another history";
     NewLeaderIgnored = "new-leader-ignored", "oxetcd", "repair::rules::outdated", ProcedureEnds, Rare,
         "a voter drops the messages of its own leader, which was added while the voter was down";
-    VerdictStored = "verdict-stored", "oxetcd", "repair::life", NoVerdict, Common,
+    VerdictStored = "verdict-stored", "oxetcd", "repair::rules::outdated", NoVerdict, Common,
         "a restored member with default flags is marked as outdated while the old members run";
-    MinorityHolds = "minority-holds", "oxetcd", "repair::life", NoVerdict, Rare,
+    MinorityHolds = "minority-holds", "oxetcd", "repair::rules::outdated", NoVerdict, Rare,
         "a restored member with default flags waits for an old member that has no quorum";
     DuplicateStarts = "duplicate-starts", "oxetcd", "repair::rules::outdated", CopyWaits, Rare,
         "a clone at another address takes part in Raft under the IDs of its running original";

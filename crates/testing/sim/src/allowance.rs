@@ -197,6 +197,9 @@ allowances! {
          index or the backup continues after it.";
     CorruptWalUnread: WalRetained =
         "A read for the backup may fail at a member with a flipped bit in its WAL.";
+    UnreachedFullBackup: RolledBackBackup =
+        "A rollback may go unreported if its lost writes are only in a full backup that did not \
+         wait for its segment, as in commit 7fa34415.";
     VanishedTimeline: BackupLiveness =
         "The report of a vanished backup may remain if the key marker of an own timeline was lost, \
          or that of a twin which has recorded the loss, because only an operator clears it.";

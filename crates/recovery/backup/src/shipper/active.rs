@@ -165,6 +165,14 @@ impl ActiveTimeline {
         self.puts.iter().map(|put| RaftIndex(put.name.first.0 - 1)).fold(self.next.index, Ord::min)
     }
 
+    /// Makes the next segment due at once, unless an earlier one has this entry. A cut can make no
+    /// progress, so it is not repeated before the next tick.
+    pub(super) fn hurry(&mut self, cx: &Context, index: RaftIndex) {
+        if self.next.index < index && self.cut_ms < cx.member.tick_ms {
+            self.cut_ms = 0;
+        }
+    }
+
     /// Cuts the next segment if it is due, and uploads those that wait.
     pub(super) fn ship(&mut self, cx: &mut Context, commits: &Commits) {
         if !self.markers.were_listed || !cx.errors.may_try(Aspect::Segment, cx.now_ms) {

@@ -35,6 +35,7 @@ pub(super) enum Call {
     Mark,
     /// Uploads an idle marker, or deletes older ones.
     Idle(Option<Object>),
+    /// Uploads the snapshot of a full backup, or publishes it.
     FullBackup,
     /// Uploads these segments as one, from memory.
     MergeNewest(Vec<Segment>),
@@ -77,8 +78,13 @@ pub(super) struct Calls {
 
 impl Calls {
     pub(super) fn ask(&mut self, call: Call, work: Work, deadline_ms: u64) {
-        self.last += 1;
+        self.send(work, deadline_ms);
         self.open.insert(self.last, (call, deadline_ms));
+    }
+
+    /// Makes a request without waiting for its result.
+    pub(super) fn send(&mut self, work: Work, deadline_ms: u64) {
+        self.last += 1;
         self.new.push(Request { number: self.last, deadline_ms, work });
     }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use mvcc::HashKv;
 
 use crate::{
+    info::Info,
     names::{FullBackup, Segment, Timeline},
     pack::PackError,
     plan::Plan,
@@ -61,8 +62,8 @@ pub struct LogState {
     pub time_ms: u64,
     pub term: Term,
     /// Whether this member leads and has applied an entry of its term, so that it knows every
-    /// committed entry. Its lessor is the primary from then on. The server also waits until the
-    /// entry with the member's attributes is readable.
+    /// committed entry. Its lessor is the primary from then on. The server also waits for
+    /// [`super::Readiness`].
     pub leads: bool,
     /// The last entry of the Raft log, committed or not.
     pub last: RaftIndex,
@@ -122,13 +123,22 @@ pub enum Work {
     /// Delete objects: [`Response::Deleted`].
     Delete { names: Vec<String> },
     /// Take a full backup: commit the window, open a read transaction, and store the snapshot
-    /// ([`crate::names::Object::Snapshot`]) and then its [`crate::info::Info`]:
-    /// [`Response::FullBackup`].
+    /// ([`crate::names::Object::Snapshot`]): [`Response::Snapshot`].
     FullBackup {
         timeline: Timeline,
         /// What to subtract from the wall clock for the time of the full backup.
         clock_ahead_ms: i64,
     },
+    /// Complete a full backup by storing its [`Info`]: [`Response::FullBackup`].
+    Publish(Box<Snapshot>),
+}
+
+/// The stored snapshot of a full backup. No restore uses it until it is published.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    pub timeline: Timeline,
+    pub full_backup: FullBackup,
+    pub info: Info,
 }
 
 /// The result of a [`Request`].
@@ -151,6 +161,7 @@ pub enum Response {
         /// The number of locked objects that remain. They do not count as a failure.
         refused: usize,
     },
+    Snapshot(Box<Snapshot>),
     FullBackup(FullBackup),
     Failed(String),
 }

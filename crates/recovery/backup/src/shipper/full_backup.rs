@@ -1,8 +1,20 @@
-//! Decides when to take a full backup.
+//! Decides when to take a full backup, and when to publish it.
+//!
+//! The name of a full backup has no checksum, and a cluster that was rolled back can reach the same
+//! index and term with other entries. A full backup is therefore published once a listed segment
+//! reaches it, by whose name the next leader can tell the two apart.
 
 use api::ids::RaftIndex;
+use mutants::{Mutant, is_on};
 
-use super::{calls::Call, context::Context, event::Work, settings::Settings, status::Aspect};
+use super::{
+    active::ActiveTimeline,
+    calls::Call,
+    context::Context,
+    event::{Snapshot, Work},
+    settings::Settings,
+    status::Aspect,
+};
 use crate::{catalog::Contents, names::Timeline};
 
 #[derive(Debug, Default)]
@@ -11,6 +23,15 @@ pub(super) struct FullBackups {
     pub(super) is_wanted: bool,
     /// Until this time, the last full backup may not be listed yet.
     listed_by_ms: u64,
+    waiting: Option<Waiting>,
+}
+
+/// A full backup that waits for its segment.
+#[derive(Debug)]
+struct Waiting {
+    snapshot: Box<Snapshot>,
+    /// The segment was uploaded, and a listing was requested to show it.
+    is_shipped: bool,
 }
 
 impl FullBackups {
@@ -32,6 +53,7 @@ impl FullBackups {
             || !cx.member.state.leads
             || cx.member.is_stopping
             || cx.calls.has(Aspect::FullBackup)
+            || self.waiting.is_some()
         {
             return;
         }
@@ -46,12 +68,49 @@ impl FullBackups {
         cx.calls.ask(Call::FullBackup, work, cx.now_ms + limit_ms);
     }
 
+    pub(super) fn uploaded(&mut self, snapshot: Box<Snapshot>) {
+        self.waiting = Some(Waiting { snapshot, is_shipped: false });
+    }
+
+    /// Abandons a full backup that still waits. Retention deletes its snapshot.
+    pub(super) fn leave(&mut self) {
+        self.waiting = None;
+    }
+
+    /// Publishes the waiting full backup, or has its segment uploaded and listed without delay.
+    pub(super) fn publish(&mut self, cx: &mut Context, active: &mut ActiveTimeline) {
+        let Some(mut waiting) = self.waiting.take() else { return };
+        let index = waiting.snapshot.full_backup.index;
+
+        let is_reached = cx.listing.reaching(active.timeline, index).any(|it| active.knows(it));
+        // While the WAL cannot be read, only full backups advance the restore point.
+        let is_unreachable = cx.errors.get(Aspect::Wal).is_some();
+        if is_reached || is_unreachable || is_on(Mutant::FullBackupAhead) {
+            return cx.ask(Call::FullBackup, Work::Publish(waiting.snapshot));
+        }
+
+        active.hurry(cx, index);
+        if !waiting.is_shipped && index <= active.shipped() {
+            waiting.is_shipped = true;
+            cx.list_now();
+        }
+        self.waiting = Some(waiting);
+    }
+
     pub(super) fn done(&mut self, cx: &mut Context) {
         cx.counters.full_backups += 1;
         self.is_wanted = false;
         self.listed_by_ms = cx.now_ms + cx.settings.late_ms;
         cx.schedule.include(RaftIndex(0));
         cx.list_now();
+    }
+}
+
+/// Publishes a full backup whose upload has outlasted its request, if a segment reaches it.
+/// Otherwise, frequent elections would leave a large backend without full backups.
+pub(super) fn publish_late(cx: &mut Context, snapshot: Box<Snapshot>) {
+    if cx.listing.reaching(snapshot.timeline, snapshot.full_backup.index).next().is_some() {
+        cx.calls.send(Work::Publish(snapshot), cx.now_ms + cx.settings.request_ms);
     }
 }
 

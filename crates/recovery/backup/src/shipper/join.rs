@@ -8,6 +8,7 @@
 //! ([`crate::lineage`]).
 
 use api::{ids::RaftIndex, raftpb::Entry};
+use mutants::{Mutant, is_on};
 
 use super::{
     Aspect, Shipper, Work,
@@ -164,7 +165,8 @@ impl Shipper {
     /// have left later segments or a later full backup, and the Raft log must not contradict those.
     fn compare_timeline(&mut self, timeline: Timeline, end: Option<Segment>) -> Verdict {
         let verdict = end.map_or(Verdict::Purged, |end| self.compare(timeline, end.into()));
-        if !matches!(verdict, Verdict::Same | Verdict::Purged) {
+        if !matches!(verdict, Verdict::Same | Verdict::Purged) || is_on(Mutant::LaterObjectsIgnored)
+        {
             return verdict;
         }
 
@@ -205,6 +207,7 @@ impl Shipper {
         let key = Marker { timeline, fact: Fact::Key(self.identity.key) };
         let catalog = &self.cx.listing.catalog;
         let is_closed = self.identity.closed == Some(timeline)
+            || self.ends_with_full_backup(timeline) && !is_on(Mutant::FullBackupTrusted)
             || self.identity.key == 0 && self.safeguards.precedes_encrypted(catalog, timeline);
         if !writes || !catalog.markers.contains(&key) || is_closed {
             return;
@@ -216,6 +219,15 @@ impl Shipper {
         let listed = catalog.timelines.get(&timeline).filter(|_| self.cx.member.state.leads);
         let reach = listed.and_then(|it| Some(it.reach(it.full_backups.keys().next_back()?.index)));
         self.point.commits.forget_through(reach.unwrap_or_default().min(end.last));
+    }
+
+    /// Whether no segment reaches the newest full backup. The storage may have lost that segment,
+    /// and commit 7fa34415 and earlier ones did not wait for it. Nothing then shows that the full
+    /// backup holds this Raft log, so no entries may be added to it.
+    fn ends_with_full_backup(&self, timeline: Timeline) -> bool {
+        let listing = &self.cx.listing;
+        let end = listing.contents(timeline).and_then(|it| it.ends().pop());
+        end.map(|it| it.last) < listing.newest_full_backup(timeline).map(|it| it.index)
     }
 
     /// Makes the written timeline supersede an older one of the same Raft log.

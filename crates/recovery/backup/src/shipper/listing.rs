@@ -5,6 +5,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use api::ids::RaftIndex;
+
 use crate::{
     catalog::{Catalog, Contents},
     names::{FullBackup, Object, Segment, Timeline},
@@ -35,6 +37,18 @@ impl Listing {
 
     pub(super) fn newest_full_backup(&self, timeline: Timeline) -> Option<FullBackup> {
         self.contents(timeline)?.full_backups.keys().next_back().copied()
+    }
+
+    /// The segments that end with an entry or after it. Corrupt ones are included, because other
+    /// members compare only their names.
+    pub(super) fn reaching(
+        &self,
+        timeline: Timeline,
+        index: RaftIndex,
+    ) -> impl Iterator<Item = &Segment> {
+        let intact = self.contents(timeline).into_iter().flat_map(|it| it.segments.keys());
+        let corrupt = self.corrupt.keys().filter(move |(of, _)| *of == timeline).map(|(_, it)| it);
+        intact.chain(corrupt).filter(move |it| index <= it.last)
     }
 
     /// The listed objects, including corrupt segments.

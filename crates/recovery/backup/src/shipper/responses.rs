@@ -22,6 +22,10 @@ impl Shipper {
         if let Response::Failed(error) = response {
             return self.failed(call, error);
         }
+        if let Response::Snapshot(snapshot) = response {
+            // An earlier error, and with it the growing pause, lasts until this is published.
+            return self.full_backups.uploaded(snapshot);
+        }
 
         self.cx.errors.clear(call.aspect());
         match (call, response) {

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod cost;
+mod full_backups;
 mod health;
 mod safeguards;
 mod shipping;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use super::*;
 use crate::{
     catalog::Catalog,
+    info::Info,
     merge::Policy,
     names::{FullBackup, Object, Verification},
     pack,
@@ -209,6 +211,7 @@ impl Bench {
             Work::Store { .. } => 's',
             Work::Delete { .. } => 'd',
             Work::FullBackup { .. } => 'b',
+            Work::Publish(_) => 'i',
         });
         (!stalls).then(|| self.execute(work))
     }
@@ -298,9 +301,31 @@ impl Bench {
                     vec![0; 5000].into(),
                 );
                 self.download([Object::Snapshot(timeline, full_backup)].into_iter());
+                Response::Snapshot(Box::new(Snapshot {
+                    timeline,
+                    full_backup,
+                    info: Info::default(),
+                }))
+            }
+            Work::Publish(snapshot) => {
+                let Snapshot { timeline, full_backup, .. } = *snapshot;
                 self.store(Object::Info(timeline, full_backup).to_string(), Bytes::new());
                 Response::FullBackup(full_backup)
             }
+        }
+    }
+
+    /// Stores a full backup without waiting for its segment, as commit 7fa34415 did.
+    fn store_full_backup(&mut self) {
+        let snapshot = self.store_snapshot();
+        self.execute(Work::Publish(snapshot));
+    }
+
+    fn store_snapshot(&mut self) -> Box<Snapshot> {
+        let timeline = self.shipper.status().timeline.unwrap();
+        match self.execute(Work::FullBackup { timeline, clock_ahead_ms: 0 }) {
+            Response::Snapshot(snapshot) => snapshot,
+            other => panic!("{other:?}"),
         }
     }
 

@@ -9,6 +9,7 @@ use std::{
 use ::backup::{
     info::{self, Info},
     names::{FullBackup, Object, Timeline},
+    shipper::Snapshot,
 };
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
@@ -32,15 +33,14 @@ const ATTEMPTS: usize = 5;
 /// The chunks that may wait to be compressed.
 const CHUNKS_MAX: usize = 64;
 
-/// Takes a full backup in the timeline `history`. The backup becomes valid when its [`Info`] is
-/// written, which happens after the snapshot has been read back.
+/// Uploads the snapshot of a full backup in the timeline `history`, and reads it back.
 pub(super) fn make(
     handle: &Handle,
     objects: &Objects,
     history: Timeline,
     clock_ahead_ms: i64,
     about: Info,
-) -> Result<FullBackup> {
+) -> Result<Box<Snapshot>> {
     let (view, mut base, mut hasher) = view(handle)?;
     base.time_ms = base.time_ms.saturating_add_signed(clock_ahead_ms.saturating_neg());
     let image = Image::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
@@ -90,13 +90,19 @@ pub(super) fn make(
         ..about
     };
     read_back(objects, name, &info)?;
-    let name = Object::Info(history, base).to_string();
+    Ok(Box::new(Snapshot { timeline: history, full_backup: base, info }))
+}
+
+/// Makes a full backup valid by writing its [`Info`].
+pub(super) fn publish(objects: &Objects, snapshot: &Snapshot) -> Result<FullBackup> {
+    let Snapshot { timeline, full_backup: base, ref info } = *snapshot;
+    let name = Object::Info(timeline, base).to_string();
     let written = objects.wait(objects.bucket.put(&name, info.write().into()))?;
     ensure!(written == Put::Created, "an object named {name} already exists");
     tracing::info!(
         index = base.index.0,
         revision = base.revision,
-        bytes,
+        bytes = info.bytes,
         "completed a full backup"
     );
     Ok(base)

@@ -5,11 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ::backup::shipper::{LogState, Response};
+use ::backup::shipper::{LogState, Readiness, Response};
 use api::ids::RaftIndex;
 use wal::{Followed, Follower};
 
-use super::readiness::Readiness;
 use crate::{common::clock::unix_ms, handle::Handle};
 
 /// The interval at which the size of the WAL is measured.
@@ -55,7 +54,8 @@ impl LogOnDisk {
         let committed = progress.committed();
         let is_primary = self.handle.shared().lessor.lock().primary_term() == Some(term);
         let readable = committed.min(progress.durable.get().0);
-        let is_ready = self.readiness.is_reached(progress, applied.min(readable));
+        let ready_at = progress.is_ready().then(|| progress.applied());
+        let is_ready = self.readiness.is_reached(ready_at, applied.min(readable));
 
         LogState {
             time_ms,

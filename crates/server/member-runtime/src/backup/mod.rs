@@ -15,7 +15,6 @@ mod idle;
 mod keys;
 mod log;
 mod objects;
-mod readiness;
 mod timeline_file;
 mod verify;
 pub mod view;
@@ -78,7 +77,7 @@ pub struct Options {
     /// `--backup-verify-interval`; zero disables verification.
     pub verify_every: Duration,
     pub wal_dir: PathBuf,
-    /// `--initial-advertise-peer-urls`.
+    /// `--initial-advertise-peer-urls`, or nothing if that is not set.
     pub peer_urls: Vec<String>,
     /// `--max-learners`, which a restore needs.
     pub max_learners: usize,
@@ -364,7 +363,10 @@ impl Shipping {
                 Work::Delete { names } => objects.delete(&names),
                 Work::FullBackup { timeline: history, clock_ahead_ms } => {
                     base::make(&handle, &objects, history, clock_ahead_ms, base_info)
-                        .map(Response::FullBackup)
+                        .map(Response::Snapshot)
+                }
+                Work::Publish(snapshot) => {
+                    base::publish(&objects, &snapshot).map(Response::FullBackup)
                 }
                 Work::Verify(plan) => {
                     verifier.run(&handle, &objects, &plan).map(|()| Response::Done)

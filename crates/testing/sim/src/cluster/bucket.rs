@@ -270,6 +270,11 @@ impl Bucket {
                 store(self, name, pack.clone());
                 return Response::Stored(pack);
             }
+            Work::Publish(snapshot) => {
+                let name = names::Object::Info(snapshot.timeline, snapshot.full_backup);
+                store(self, name.to_string(), Bytes::new());
+                return Response::FullBackup(snapshot.full_backup);
+            }
             Work::Delete { names } => {
                 names.into_iter().for_each(|name| self.delete(name));
                 return Response::Deleted { refused: 0 };

@@ -90,10 +90,8 @@ fn check_rollbacks(old: &Bench) {
 #[test]
 fn a_rollback_is_found_by_a_full_backup_beyond_the_segments() {
     let mut old = running();
-    old.stalls = |work| matches!(work, Work::Put { .. });
     old.commit(5);
-    old.send(Event::TakeFullBackup { accept: false });
-    old.run(1000);
+    old.store_full_backup();
     assert_eq!(old.end().0, old.log.len() as u64);
     check_rollbacks(&old);
 

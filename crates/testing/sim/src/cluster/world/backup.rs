@@ -11,14 +11,18 @@ mod installations;
 mod promises;
 mod reads;
 mod refusals;
+mod rollbacks;
 mod series;
 mod twin;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::backup::{
+    info::Info,
     names::{FullBackup, Object, Timeline},
-    shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Status, Work},
+    shipper::{
+        Event as ShipperEvent, LogState, Response, Settings, Shipper, Snapshot, Status, Work,
+    },
     succession::Addresses,
 };
 use api::ids::{MemberId, RaftIndex};
@@ -70,8 +74,12 @@ pub(super) struct Backup {
 
 pub(in crate::cluster) enum BucketRequest {
     Plain(Work),
-    /// The upload of both objects of a full backup.
+    /// The upload of the snapshot of a full backup.
     FullBackup(Timeline, FullBackup, Bytes),
+}
+
+fn snapshot(timeline: Timeline, full_backup: FullBackup) -> Box<Snapshot> {
+    Box::new(Snapshot { timeline, full_backup, info: Info::default() })
 }
 
 impl Backup {
@@ -284,14 +292,7 @@ impl World {
                     Some(Response::Done) if !may_read => {
                         Some(Response::Failed("access denied".to_owned()))
                     }
-                    Some(Response::Done) => {
-                        let name = Object::Info(history, base).to_string();
-                        let info = ask(Work::Store { name, bytes: Bytes::new() });
-                        info.map(|info| match info {
-                            Response::Done => Response::FullBackup(base),
-                            other => other,
-                        })
-                    }
+                    Some(Response::Done) => Some(Response::Snapshot(snapshot(history, base))),
                     other => other,
                 }
             }

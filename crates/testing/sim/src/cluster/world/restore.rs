@@ -121,6 +121,7 @@ impl World {
         backup.check_revisions(&all, model.keys.revision, now_ms)?;
         backup.check_successors(timeline)?;
         backup.check_installations(now_ms)?;
+        backup.check_rollbacks()?;
         backup.check_clones(
             timeline,
             &self.membership(|it| it.members().cloned().collect::<Vec<_>>()),

@@ -5,19 +5,20 @@
 //! forming may also be abandoned, and its backup would keep the next one from being founded.
 
 use api::ids::RaftIndex;
+use mutants::{Mutant, is_on};
 
-use crate::status::Progress;
-
-#[derive(Default)]
-pub(super) struct Readiness {
+#[derive(Debug, Default)]
+pub struct Readiness {
     /// The applied index when the member was first seen to be ready.
     since: Option<RaftIndex>,
 }
 
 impl Readiness {
     /// Returns whether the member is ready, and the entries up to `index` include its attributes.
-    pub(super) fn is_reached(&mut self, progress: &Progress, index: RaftIndex) -> bool {
-        progress.is_ready() && *self.since.get_or_insert(progress.applied()) <= index
+    /// `ready_at` is the applied index of a member that is ready.
+    pub fn is_reached(&mut self, ready_at: Option<RaftIndex>, index: RaftIndex) -> bool {
+        ready_at.is_some_and(|applied| *self.since.get_or_insert(applied) <= index)
+            || is_on(Mutant::BackupBeforeReady)
     }
 }
 
@@ -27,18 +28,13 @@ mod tests {
 
     #[test]
     fn a_timeline_cannot_begin_before_the_published_attributes() {
-        let progress = Progress::default();
         let mut readiness = Readiness::default();
-        progress.set_applied(RaftIndex(2));
-        assert!(!readiness.is_reached(&progress, RaftIndex(2)));
+        assert!(!readiness.is_reached(None, RaftIndex(2)));
 
         // The followers commit the attributes before this member's WAL has them.
-        progress.set_applied(RaftIndex(3));
-        progress.set_ready();
-        assert!(!readiness.is_reached(&progress, RaftIndex(2)));
+        assert!(!readiness.is_reached(Some(RaftIndex(3)), RaftIndex(2)));
 
         // A WAL that stays behind does not stop the backup.
-        progress.set_applied(RaftIndex(9));
-        assert!(readiness.is_reached(&progress, RaftIndex(3)));
+        assert!(readiness.is_reached(Some(RaftIndex(9)), RaftIndex(3)));
     }
 }
