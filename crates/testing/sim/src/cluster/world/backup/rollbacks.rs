@@ -8,7 +8,9 @@
 use ::backup::{
     catalog::{Catalog, Contents},
     names::{FullBackup, Object, Timeline},
-    shipper::{Aspect, Event, LogState, Readiness, Request, Response, Settings, Shipper, Work},
+    shipper::{
+        Aspect, Doing, Event, LogState, Readiness, Request, Response, Settings, Shipper, Work,
+    },
 };
 use api::{
     ids::{RaftIndex, Term},
@@ -123,7 +125,7 @@ impl Trial<'_> {
 
         for _ in 0..SETTLE_TICKS {
             self.tick();
-            if self.process.shipper.status().index == self.volume.last() && self.is_restorable() {
+            if self.is_backed_up() {
                 return Ok(());
             }
         }
@@ -131,10 +133,11 @@ impl Trial<'_> {
         fail(Check::BackupLiveness, format!("a restarted member does not catch up: {status:?}"))
     }
 
-    fn is_restorable(&self) -> bool {
-        let mut timelines = Catalog::read(self.bucket.all()).timelines;
-        let own = self.volume.timeline.and_then(|it| timelines.remove(&it)).unwrap_or_default();
-        own.full_backups.keys().any(|it| own.reach(it.index) == self.volume.last())
+    /// Whether the member has chosen its timeline, and has confirmed its last entry there.
+    fn is_backed_up(&self) -> bool {
+        let status = self.process.shipper.status();
+        status.doing == Doing::Shipping
+            && status.index == self.volume.last()
             && self.process.requests.is_empty()
     }
 
