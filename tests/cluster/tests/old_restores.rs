@@ -1,5 +1,5 @@
 //! Tests with the backups of commit c96b7021, and with the data directories that its restores left
-//! when they were killed.
+//! when they were killed, and with a backup that commit 7fa34415 has split.
 
 use std::{fs, time::Duration};
 
@@ -12,6 +12,7 @@ use cluster::{
 };
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/restores-c96b7021/files.tar.gz");
+const SPLIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/split-7fa34415/files.tar.gz");
 const LIMIT: Duration = Duration::from_secs(120);
 /// The identity of the member that wrote the backup. Being alone, it never dials that URL.
 const MEMBER: &str = "--name=m0 --data-dir=data --initial-cluster=m0=http://127.0.0.1:1 \
@@ -28,18 +29,23 @@ async fn unpack(kind: &str) -> Result<(Shell, Vec<String>)> {
     Ok((shell, names.lines().map(str::to_owned).collect()))
 }
 
-/// Starts a member on `data`, and checks that it serves the last value that the backup has.
-async fn serves_the_backup(shell: &Shell, flags: &str) -> Result<()> {
+/// Starts a member, and returns it with the `etcdctl` command for it.
+fn start(shell: &Shell, flags: &str) -> Result<(Process, String)> {
     let client = test_ports::reserve()?;
     let peer = test_ports::reserve()?;
     let line = format!(
-        "server {MEMBER} {flags} --listen-peer-urls=http://{peer} \
+        "server {flags} --listen-peer-urls=http://{peer} \
          --listen-client-urls=http://{client} --advertise-client-urls=http://{client}"
     );
     let mut command = process::command(Binary::under_test()?.path);
     command.args(line.split_whitespace()).current_dir(shell.file(""));
-    let mut member = Process::start(command, &shell.file("log"))?;
-    let get = format!("etcdctl --endpoints={client} get k --print-value-only");
+    Ok((Process::start(command, &shell.file("log"))?, format!("etcdctl --endpoints={client}")))
+}
+
+/// Starts a member on `data`, and checks that it serves the last value that the backup has.
+async fn serves_the_backup(shell: &Shell, flags: &str) -> Result<()> {
+    let (mut member, ctl) = start(shell, &format!("{MEMBER} {flags}"))?;
+    let get = format!("{ctl} get k --print-value-only");
     let value = until(async || run(shell, &get).await, LIMIT).await;
     member.kill();
     let log = process::read_log(&shell.file("log"));
@@ -111,4 +117,55 @@ async fn a_rehearsal_that_has_continued_the_backup_is_not_taken_for_production()
     // The rehearsal has used the same value.
     let flags = format!("--auto-membership --restore-from=revision:3 --backup-url={url}");
     serves_the_backup(&shell, &flags).await
+}
+
+/// Unpacks the split backup, and returns its URL and its two timelines.
+async fn unpack_split() -> Result<(Shell, String, Vec<String>)> {
+    let shell = Shell::new()?;
+    let names = run(&shell, &format!("tar -xozf {SPLIT} && ls backup/v1")).await?;
+    let url = format!("file://{}", shell.file("backup").display());
+    Ok((shell, url, names.lines().map(str::to_owned).collect()))
+}
+
+#[tokio::test]
+async fn every_restore_of_a_split_backup_asks_for_the_timeline() -> Result<()> {
+    let (shell, url, timelines) = unpack_split().await?;
+    let asks = |text: &str| {
+        let lists_all = timelines.iter().all(|timeline| text.contains(timeline));
+        ensure!(text.contains("it is ambiguous") && lists_all, "{text}");
+        Ok(())
+    };
+
+    let restore = format!("etcdutl restore --from={url} {MEMBER}");
+    for flags in ["", "--dry-run", "--revision=3", "--index=100", "--at=2100-01-01"] {
+        let output = shell.run(&format!("{restore} {flags}"), "").await?;
+        ensure!(!output.succeeded, "{}", output.transcript);
+        asks(&output.transcript)?;
+    }
+    for source in [format!("latest --backup-url={url}"), format!("latest@{url}")] {
+        let flags = format!("{MEMBER} --auto-membership --restore-from={source}");
+        let (mut founder, _) = start(&shell, &flags)?;
+        until(async || asks(&process::read_log(&shell.file("log"))), LIMIT).await?;
+        founder.kill();
+        run(&shell, "rm -rf data log").await?;
+    }
+
+    run(&shell, &format!("{restore} --timeline={}", timelines[1])).await?;
+    serves_the_backup(&shell, "").await
+}
+
+#[tokio::test]
+async fn a_restart_without_initial_flags_does_not_split_the_backup() -> Result<()> {
+    let shell = Shell::new()?;
+    let url = format!("file://{}", shell.file("backup").display());
+    for flags in [MEMBER, "--name=m0 --data-dir=data", MEMBER] {
+        let (mut member, ctl) = start(&shell, &format!("{flags} --backup-url={url}"))?;
+        for words in ["put k second", "backup now", "backup status --check"] {
+            until(async || run(&shell, &format!("{ctl} {words}")).await, LIMIT).await?;
+        }
+        member.kill();
+    }
+
+    run(&shell, &format!("rm -r data && etcdutl restore --from={url} {MEMBER}")).await?;
+    serves_the_backup(&shell, "").await
 }

@@ -83,6 +83,12 @@ impl Installation {
         Ok(json["header"]["revision"].as_i64().unwrap())
     }
 
+    async fn timeline(&self) -> Result<String> {
+        let json: serde_json::Value =
+            serde_json::from_str(&self.ctl("backup status -w json").await?)?;
+        Ok(json[0]["history"].as_str().unwrap().to_owned())
+    }
+
     async fn readiness(&self, member: usize, status: u16, text: &str) -> Result<()> {
         let host = self.addresses[member][2].to_string();
         let ask = async || {
@@ -153,7 +159,7 @@ async fn a_backup_gives_way_only_to_its_latest_state_or_to_a_new_request() -> Re
 }
 
 #[tokio::test]
-async fn a_rehearsal_does_not_change_what_production_restores() -> Result<()> {
+async fn a_rehearsal_does_not_take_over_what_production_restores() -> Result<()> {
     let mut prod = Installation::new(1)?;
     let mut staging = Installation::new(1)?;
     let url = format!("file://{}", prod.shell.file("backup").display());
@@ -178,11 +184,17 @@ async fn a_rehearsal_does_not_change_what_production_restores() -> Result<()> {
     }
     staging.running.drain(..).for_each(|mut member| member.kill());
 
-    for value in ["revision:3", "latest"] {
-        prod.lose_data_and_restart(&from(value))?;
-        assert_eq!(prod.ctl("get k --print-value-only").await?, "second");
-        prod.ctl("backup now").await?;
-    }
+    // The revision is from before the rehearsal.
+    prod.lose_data_and_restart(&from("revision:3"))?;
+    assert_eq!(prod.ctl("get k --print-value-only").await?, "second");
+    prod.ctl("backup now").await?;
+    let timeline = prod.timeline().await?;
+
+    // The rehearsal could be production at new addresses.
+    prod.lose_data_and_restart(&from("latest"))?;
+    prod.waits_because(&format!("@{timeline}")).await?;
+    prod.restart(&from(&format!("latest@{timeline}")))?;
+    assert_eq!(prod.ctl("get k --print-value-only").await?, "second");
     Ok(())
 }
 

@@ -1,18 +1,18 @@
-//! Decides which timeline a restore reads, and which one its cluster may continue, when several
-//! installations have written under one prefix.
+//! Decides which timeline a restored cluster may continue, when several installations have written
+//! under one prefix.
 //!
 //! An *installation* is a set of machines that run one cluster after another. A total loss leaves
 //! nothing of it but flags, so its peer URLs identify it. The metadata of each full backup has
-//! them, and the peer markers of a timeline have their fingerprints.
+//! them. The peer markers of a timeline have their fingerprints, and only raise a conflict.
 //!
 //! **Invariants**
 //! - A restore names its cluster the successor only of a timeline of its own installation.
-//! - If an installation has a head of its own, those that others began later are chosen only by
-//!   name. If one of them may be the survivor of its own cluster, the operator has to choose.
+//! - Addresses never select a timeline, because they cannot tell a move from a copy.
 //! - Only an installation's own restores spend a value of `--restore-from`.
 //! - A refusal advises only values that are accepted.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
@@ -80,23 +80,27 @@ impl Installation {
 pub struct Addresses {
     advertised: Installation,
     /// Those by which it recognizes its cluster's timelines: the advertised ones, and those of the
-    /// other voters, without which it cannot lead. Its own stored address does not count, because a
-    /// copy of its volume has that too.
+    /// other voters, without which it cannot lead. Its own stored address counts only if it
+    /// advertises none, because a copy of its volume has that too.
     pub voters: Installation,
-    /// Those by which the other members will recognize them, if there are any.
+    /// Those by which a later leader will recognize them, apart from the advertised ones.
     stored: Installation,
+    /// It is the only member and advertises nothing, so nothing suggests that it has moved.
+    pub(crate) is_unknown: bool,
 }
 
 impl Addresses {
+    /// `advertised` is empty if `--initial-advertise-peer-urls` is not set.
     pub fn of_member(id: MemberId, advertised: &[String], members: &Membership) -> Addresses {
-        let trusts_stored = is_on(Mutant::CloneContinuesBackup);
+        let trusts_stored = advertised.is_empty() || is_on(Mutant::CloneContinuesBackup);
         let others = members.voters().filter(|voter| voter.id != id || trusts_stored);
         let has_peers = members.members().any(|member| member.id != id);
-        let stored = members.members().filter(|_| has_peers);
+        let stored = members.members().filter(|_| has_peers || advertised.is_empty());
         Addresses {
             advertised: Installation::at(advertised),
             voters: Installation::at(others.flat_map(|voter| &voter.peer_urls).chain(advertised)),
             stored: Installation::at(stored.flat_map(|member| &member.peer_urls)),
+            is_unknown: advertised.is_empty() && !has_peers,
         }
     }
 
@@ -113,7 +117,7 @@ impl Addresses {
 /// A sole member that advertises all addresses of an installation.
 impl From<Installation> for Addresses {
     fn from(advertised: Installation) -> Addresses {
-        Addresses { voters: advertised.clone(), advertised, stored: Installation::default() }
+        Addresses { voters: advertised.clone(), advertised, ..Addresses::default() }
     }
 }
 
@@ -209,30 +213,9 @@ impl Survey {
 
     /// Returns whether the own installation wrote a timeline, if that is known.
     fn has_written(&self, timeline: Timeline) -> Option<bool> {
-        // The full backups of a cloned volume list the members of its original.
-        if !self.catalog.found_elsewhere(timeline).is_empty()
-            && let Some(is_own) = self.own.has_marked(timeline, &self.catalog)
-        {
-            return (is_own || !self.may_be_survivor(timeline)).then_some(is_own);
-        }
-
         let writer =
             self.writer(timeline).filter(|it| !it.0.is_empty() && !self.own.0.is_empty())?;
         Some(writer.overlaps(&self.own))
-    }
-
-    /// Returns whether a timeline began after the end of a head that has several addresses. A
-    /// leader cannot mark what its followers advertise, so one that was recovered in place may look
-    /// like a copy, and yet have the latest state.
-    fn may_be_survivor(&self, timeline: Timeline) -> bool {
-        let catalog = &self.catalog;
-        let first = catalog.ancestry(timeline).first().copied().unwrap_or(timeline);
-        let originals = catalog.found_elsewhere(timeline);
-        catalog.heads().into_iter().any(|head| {
-            originals.contains(&head)
-                && catalog.peer_markers(head).count() > 1
-                && catalog.timelines.get(&head).is_some_and(|it| it.last_ms() < first.start_ms)
-        })
     }
 
     fn is_own(&self, timeline: Timeline) -> bool {
@@ -243,29 +226,10 @@ impl Survey {
         self.has_written(timeline) == Some(false)
     }
 
-    /// Returns the heads of other installations that a selection ignores. A lineage that began
-    /// before the own one is not among them, because it may be this installation's past at other
-    /// addresses.
-    pub fn ignored(&self, selection: &Selection) -> Vec<Timeline> {
-        let mut heads = self.catalog.heads();
-        let first_of = |head: &Timeline| self.catalog.lineage(*head).first().copied();
-        let own = heads.iter().filter(|head| self.is_own(**head)).filter_map(first_of).min();
-        let is_later = |head: &Timeline| own.is_some() && first_of(head) > own;
-        heads.retain(|it| selection.timeline.is_none() && self.is_foreign(*it) && is_later(it));
-        heads
-    }
-
-    /// Works like [`Catalog::select`], but prefers the timelines of the own installation.
+    /// Works like [`Catalog::select`], but also asks for a timeline if another installation has
+    /// displaced the own one.
     pub fn select(&self, selection: &Selection) -> Result<Plan, PlanError> {
-        let ignored = self.ignored(selection);
-        let (others, own): (Vec<_>, Vec<_>) =
-            self.catalog.heads().into_iter().partition(|head| ignored.contains(head));
-        let lineages = |heads: Vec<Timeline>| -> BTreeSet<Timeline> {
-            heads.into_iter().flat_map(|head| self.catalog.lineage(head)).collect()
-        };
-        let hidden = &lineages(others) - &lineages(own);
-        let mut catalog = self.catalog.clone();
-        catalog.timelines.retain(|timeline, _| !hidden.contains(timeline));
+        let catalog = &self.catalog;
         let plan = catalog.select(selection)?;
         match self.displaced_by(plan.timeline).filter(|_| selection.timeline.is_none()) {
             None => Ok(plan),
@@ -303,9 +267,9 @@ impl Survey {
             let named = |target| Selection { target, timeline: Some(head), ..latest };
             [Target::Latest, Target::Index(end)].map(named).into_iter().find(is_accepted)
         };
-        let ignored = self.ignored(&latest);
-        let heads = self.catalog.heads().into_iter().rev().filter(|head| !ignored.contains(head));
-        Err(Spent { time_ms, alternatives: heads.filter_map(end_of).collect() })
+        let mut heads = self.catalog.heads();
+        heads.sort_by_key(|head| (self.is_foreign(*head), Reverse(*head)));
+        Err(Spent { time_ms, alternatives: heads.into_iter().filter_map(end_of).collect() })
     }
 
     fn spent_at(&self, selection: &Selection, earlier: &[Recorded]) -> Option<u64> {

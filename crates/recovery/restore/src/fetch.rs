@@ -176,16 +176,8 @@ impl Fetch {
         catalog.select(selection).map_err(|error| self.refusal(selection, &error))
     }
 
-    /// Works like [`Fetch::plan`] for an installation, and warns if it ignores the timelines of
-    /// others.
+    /// Works like [`Fetch::plan`] for an installation.
     pub fn plan_for(&self, survey: &Survey, selection: &Selection) -> Result<Plan, Failure> {
-        let flag = if self.is_for_founder { "@" } else { "--timeline " };
-        for timeline in survey.ignored(selection) {
-            (self.reporter.warn)(&format!(
-                "ignored the timeline of a cluster with other peer URLs; to restore from it \
-                 instead, add {flag}{timeline}"
-            ));
-        }
         survey.select(selection).map_err(|error| self.refusal(selection, &error))
     }
 

@@ -91,7 +91,7 @@ fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Opt
             days: config.backup_keep_daily(),
         },
         wal_dir: wal_dir.to_owned(),
-        peer_urls: config.initial_advertise_peer_urls().texts(),
+        peer_urls: config.given_peer_urls().unwrap_or_default(),
         max_learners: usize::try_from(config.max_learners()).unwrap_or(0),
         store_checkpoints: config.feature_gates().enabled("LeaseCheckpointPersist"),
     })

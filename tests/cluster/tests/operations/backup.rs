@@ -190,7 +190,9 @@ fn a_volume_at_another_address_leaves_the_backup_alone_until_it_is_accepted() ->
             ctl.prints("backup status --check", 1, &[", shipping, ", "has moved"]).await?;
         }
 
-        // A restore at the original's address needs no timeline, and has none of the copy's writes.
+        // The running member names its timeline, but a restore cannot tell a copy from a move.
+        ctl.prints("backup now", 0, &[]).await?;
+        ctl.prints(&format!("backup verify --from={url}"), 0, &["running cluster's"]).await?;
         let mut restore = process::command(&ctl.0.path);
         restore.args(["utl", "restore", "--from", &url, "--data-dir"]);
         restore.arg(cluster.directory.join("restored"));
@@ -199,7 +201,8 @@ fn a_volume_at_another_address_leaves_the_backup_alone_until_it_is_accepted() ->
         restore.args(["--initial-advertise-peer-urls", original.peer_url()]);
         let output = process::run_async(restore, b"").await?;
         let printed = process::all_output(&output);
-        ensure!(output.status.success() && printed.contains("revision 2 "), "{printed}");
+        ensure!(!output.status.success() && printed.contains("it is ambiguous"), "{printed}");
+        ensure!(printed.contains(" to 2, "), "the original has the copy's writes: {printed}");
 
         ctl.remedy("backup-conflict").await?.follow("").await?;
         ctl.prints("backup status --check", 0, &[]).await?;

@@ -66,11 +66,12 @@ async fn an_empty_restart_is_a_conflict_until_it_is_accepted() -> Result<()> {
     let metrics = shipped.http("GET /metrics").await?;
     ensure!(metrics.contains("\noxetcd_backup_healthy 0\n"));
     ensure!(metrics.contains("\noxetcd_backup_problem{problem=\"conflict\"} 1\n"));
-    ensure!(shipped.from(&["backup", "verify"]).is_err());
+    let verified = shipped.from(&["backup", "verify"])?;
+    let old = old.as_str().context("a timeline")?;
+    ensure!(verified.contains("pass --timeline") && !verified.contains(old), "{verified}");
 
     let accept = ["backup", "now", "--accept-timeline"];
     let declined = at_terminal(&shipped, &accept, "n\n")?;
-    let old = old.as_str().context("a timeline")?;
     ensure!(declined.contains(&format!("  {old}, at revision ")), "{declined}");
     ensure!(declined.contains("[y/N]") && declined.ends_with("exit 1\n"), "{declined}");
     let status = at_terminal(&shipped, &["backup", "status"], "")?;

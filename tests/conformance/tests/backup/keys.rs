@@ -130,9 +130,8 @@ async fn a_history_that_ends_at_a_gap_or_a_corrupt_segment_fails() -> Result<()>
 }
 
 #[tokio::test]
-async fn keys_are_restored_from_the_own_timeline_unless_another_installation_began_earlier()
--> Result<()> {
-    let shipped = Shipped::start().await?;
+async fn keys_are_restored_from_the_timeline_of_the_running_cluster() -> Result<()> {
+    let mut shipped = Shipped::start().await?;
     let other = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/testdata/backup-60551bf/v1/01a2b0cb211b-3b4724535c52f6bb"
@@ -142,14 +141,18 @@ async fn keys_are_restored_from_the_own_timeline_unless_another_installation_beg
     shipped.shipped().await?;
     let directory = shipped.url.strip_prefix("file://").context("a directory")?;
     let starting_at = |start_ms: u64| format!("{directory}/v1/{start_ms:012x}-3b4724535c52f6bb");
-    ensure!(Command::new("cp").args(["-r", other, &starting_at(1)]).status()?.success());
-    let restore = ["backup", "restore-keys", "key", "--revision", "2", "--yes"];
-    let refusal = shipped.from(&restore).err().context("a refusal")?;
-    ensure!(format!("{refusal:#}").contains("it is ambiguous"), "{refusal:#}");
-
-    std::fs::rename(starting_at(1), starting_at(1 << 44))?;
-    ensure!(shipped.from(&["backup", "verify"]).is_err());
-    shipped.from(&restore)?;
+    for start_ms in [1, 1 << 44] {
+        ensure!(Command::new("cp").args(["-r", other, &starting_at(start_ms)]).status()?.success());
+    }
+    shipped.from(&["backup", "restore-keys", "key", "--revision", "2", "--yes"])?;
     assert_eq!(shipped.run(&["get", "key", "--print-value-only"])?, "early\n");
+    let verified = shipped.from(&["backup", "verify"])?;
+    ensure!(!verified.contains("3b4724535c52f6bb"), "{verified}");
+
+    shipped.member.kill();
+    let mut verify = Command::new(oxetcd()?);
+    verify.args(["ctl", "--endpoints", &shipped.member.client_url(), "--command-timeout=100ms"]);
+    let refusal = printed(&verify.args(["backup", "verify", "--from", &shipped.url]).output()?);
+    ensure!(refusal.contains("it is ambiguous") && refusal.ends_with("exit 128\n"), "{refusal}");
     Ok(())
 }

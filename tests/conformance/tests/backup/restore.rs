@@ -235,7 +235,8 @@ async fn a_restored_cluster_continues_the_backup_and_another_restore_undoes_it()
         shipped.member.restart().await?;
         assert_eq!(shipped.run(&["get", "key", "--print-value-only"])?, value);
         shipped.write_until(|status| status["problems"] == problems).await?;
-        assert_eq!(shipped.from(&["backup", "verify"]).is_ok(), problems.is_empty());
+        let verified = shipped.from(&["backup", "verify"])?;
+        assert_eq!(verified.contains("pass --timeline"), !problems.is_empty(), "{verified}");
     }
     Ok(())
 }

@@ -23,12 +23,14 @@ pub struct Selection {
     /// The current revision of the cluster, if it is running. A backup that ends at this revision
     /// is up to date, however old its last timestamp is.
     pub live_revision: Option<i64>,
+    /// The timeline that the running cluster reports as its own. It decides between lineages.
+    pub live_timeline: Option<Timeline>,
 }
 
 impl Selection {
     /// Selects a target without naming a timeline.
     pub fn new(target: Target, now_ms: u64) -> Selection {
-        Selection { target, timeline: None, now_ms, live_revision: None }
+        Selection { target, timeline: None, now_ms, live_revision: None, live_timeline: None }
     }
 }
 
@@ -87,35 +89,57 @@ impl Catalog {
         plans.find(|older| older.is_reached)
     }
 
-    /// Returns the timelines that a selection refers to, oldest first: the named one, or the only
-    /// lineage that had begun by the target.
+    /// Returns the timelines that a selection refers to, oldest first: the named one, the only
+    /// lineage that had begun by the target, or the running cluster's among several.
     pub fn timelines(&self, selection: &Selection) -> Result<Vec<Timeline>, PlanError> {
         if let Some(timeline) = selection.timeline {
             return Ok(vec![timeline]);
         }
+
         let target = selection.target;
-        let lineages = self.heads().into_iter().map(|head| self.past(head));
-        let mut lineages: Vec<Vec<Timeline>> = lineages.collect();
-        let has_begun = |lineage: &Vec<Timeline>| {
-            self.spans_of(lineage).iter().any(|span| target.is_at_or_after(&span.first()))
+        let mut lineages = self.lineages_at(target);
+        let is_live = |lineage: &Vec<Timeline>| {
+            let pair = lineage.last().zip(selection.live_timeline);
+            // The live timeline may have no full backup yet, or a follower may not know the newest.
+            pair.is_some_and(|(head, live)| {
+                self.ancestry(live).contains(head) || self.same_log(*head).contains(&live)
+            })
         };
-        if lineages.len() > 1 && lineages.iter().any(has_begun) {
-            lineages.retain(has_begun);
+        if lineages.iter().any(is_live) {
+            lineages.retain(is_live);
         }
         if lineages.len() <= 1 {
             return lineages.pop().ok_or(PlanError::Nothing);
         }
+
         let choice = |lineage: &Vec<Timeline>| {
             let plan = self.plan_within(lineage, target).ok();
             plan.map(|plan| plan.timeline).or(lineage.last().copied())
         };
         let why = "this URL has backups of several clusters, or of a cluster that lost its data \
-                   and started again";
+                   and started again, or that changed its peer URLs";
         Err(self.ambiguous(target, why, lineages.iter().filter_map(choice).collect()))
     }
 
+    /// Returns the past of each head, except those that began only after the target.
+    fn lineages_at(&self, target: Target) -> Vec<Vec<Timeline>> {
+        let mut lineages = Vec::from_iter(self.heads().into_iter().map(|head| self.past(head)));
+        if lineages.len() <= 1 {
+            return lineages;
+        }
+
+        let has_begun = |lineage: &[Timeline]| {
+            self.spans_of(lineage).iter().any(|span| target.is_at_or_after(&span.first()))
+        };
+        // A lineage that is older than one with the target may have had it until it expired.
+        if let Some(youngest) = lineages.iter().filter(|it| has_begun(it)).map(|it| it[0]).max() {
+            lineages.retain(|it| it[0] < youngest || has_begun(it));
+        }
+        lineages
+    }
+
     /// Returns whether the backup shows entries after the end of a plan that no full backup leads
-    /// to.
+    /// to. Those from other peer URLs count, because the cluster may have moved.
     fn has_lost_end(&self, plan: &Plan, selection: &Selection) -> bool {
         self.timelines.range(plan.timeline..).any(|(timeline, contents)| {
             if *timeline == plan.timeline {
@@ -123,7 +147,8 @@ impl Catalog {
             }
             selection.timeline.is_none()
                 && contents.segments.keys().any(|segment| segment.revision > plan.end_revision())
-                && self.lineage(*timeline).contains(&plan.timeline)
+                && (self.lineage(*timeline).contains(&plan.timeline)
+                    || self.found_elsewhere(*timeline).contains(&plan.timeline))
         })
     }
 

@@ -60,11 +60,16 @@ impl Identity {
             return;
         }
 
+        // Commit 7fa34415 marked the default of an unset flag instead of the stored address.
+        let remembered = self.timeline.filter(|_| self.addresses.is_unknown);
+        let mut kept = remembered.map(|own| catalog.ancestry(own)).unwrap_or_default();
+        kept.extend(written);
+
         // The original may have begun another timeline since the one that its copy remembers.
         let voters = &self.addresses.voters;
         let others = catalog.tips().into_iter().chain(self.timeline);
         let apart = others
-            .filter(|it| Some(*it) != written && voters.has_marked(*it, catalog) == Some(false));
+            .filter(|it| !kept.contains(it) && voters.has_marked(*it, catalog) == Some(false));
         let with_past = apart.flat_map(|it| catalog.ancestry(it));
         self.elsewhere.extend(with_past.filter(|it| voters.has_marked(*it, catalog) != Some(true)));
     }

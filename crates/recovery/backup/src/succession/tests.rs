@@ -80,20 +80,55 @@ fn only_a_cluster_that_shares_an_address_succeeds_a_timeline() {
 }
 
 #[test]
-fn the_first_installation_restores_its_own_latest_state_and_others_are_asked() {
-    let mut bucket = Bucket::default();
-    let prod = bucket.add("prod", 10, &[]);
-    assert_eq!(bucket.latest_of("staging"), Ok(prod));
-    let staging = bucket.add("staging", 20, &[(Kind::Unrelated, prod)]);
-    assert_eq!(bucket.latest_of("prod"), Ok(prod));
-    assert!(matches!(bucket.latest_of("staging"), Err(PlanError::Ambiguous { .. })));
-    assert!(matches!(bucket.latest_of("third"), Err(PlanError::Ambiguous { .. })));
-    let named = bucket.seen_by(at("prod")).select(&latest(Some(staging)));
-    assert_eq!(named.unwrap().timeline, staging);
+fn every_installation_is_asked_if_a_later_timeline_may_be_a_move_or_a_copy() {
+    for kind in [Kind::Unrelated, Kind::Elsewhere] {
+        let mut bucket = Bucket::default();
+        let prod = bucket.add("prod", 10, &[]);
+        assert_eq!(bucket.latest_of("staging"), Ok(prod));
 
-    // A head whose writer is unknown may be the installation's own.
-    bucket.add("corrupt", 30, &[(Kind::Unrelated, prod)]);
-    assert!(matches!(bucket.latest_of("prod"), Err(PlanError::Ambiguous { .. })));
+        let staging = bucket.add("staging", 20, &[(kind, prod)]);
+        for host in ["prod", "staging", "third"] {
+            let refusal = bucket.latest_of(host).unwrap_err().to_string();
+            for timeline in [prod, staging] {
+                assert!(refusal.contains(&format!("--timeline {timeline}")), "{refusal}");
+                let named = bucket.seen_by(at(host)).select(&latest(Some(timeline)));
+                assert_eq!(named.unwrap().timeline, timeline);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_running_cluster_decides_between_the_lineages_that_had_begun() {
+    let mut bucket = Bucket::default();
+    let old = bucket.add("prod", 10, &[]);
+    let moved = bucket.add("prod", 20, &[(Kind::Elsewhere, old)]);
+    let newest = bucket.add("prod", 30, &[(Kind::Continued, moved)]);
+    let catalog = bucket.seen_by(at("prod")).catalog;
+    let select = |target, live| {
+        let selection = Selection { live_timeline: Some(live), ..Selection::new(target, NOW_MS) };
+        catalog.select(&selection).map(|plan| plan.timeline)
+    };
+
+    for (live, expected) in [(old, old), (moved, newest), (newest, newest)] {
+        assert_eq!(select(Target::Latest, live), Ok(expected));
+    }
+    assert_eq!(select(Target::Revision(20), newest), Ok(moved));
+    assert_eq!(select(Target::Revision(10), newest), Ok(old));
+    let stranger = Timeline { start_ms: 40_000, cluster: NEW };
+    assert!(matches!(select(Target::Latest, stranger), Err(PlanError::Ambiguous { .. })));
+}
+
+#[test]
+fn a_copy_does_not_stand_in_for_a_state_of_its_original_that_has_expired() {
+    let mut bucket = Bucket::default();
+    let expired = Timeline { start_ms: 10_000, cluster: ClusterId(10) };
+    bucket.add("staging", 20, &[(Kind::Unrelated, expired)]);
+    bucket.add("prod", 30, &[(Kind::Continued, expired)]);
+    for target in [Target::Time(20_000), Target::Revision(20)] {
+        let plan = bucket.seen_by(at("prod")).select(&Selection::new(target, NOW_MS));
+        assert!(matches!(plan, Err(PlanError::Ambiguous { .. })), "{plan:?}");
+    }
 }
 
 #[test]
@@ -170,7 +205,7 @@ fn a_copy_that_production_has_overruled_is_not_a_part_of_its_past() {
 fn a_value_is_spent_only_by_an_own_restore_that_has_reached_the_backup() {
     let mut bucket = Bucket::default();
     let prod = bucket.add("prod", 10, &[]);
-    bucket.add("staging", 20, &[(Kind::Unrelated, prod)]);
+    let staging = bucket.add("staging", 20, &[(Kind::Unrelated, prod)]);
     let value = Selection::new(Target::Revision(10), NOW_MS);
     let check = |bucket: &Bucket, installation| {
         let earlier = [recorded(&value, installation, 15)];
@@ -179,11 +214,14 @@ fn a_value_is_spent_only_by_an_own_restore_that_has_reached_the_backup() {
     for installation in [at("staging"), at("prod"), Installation::default()] {
         assert_eq!(check(&bucket, installation), Ok(()));
     }
-    bucket.add("prod", 30, &[(Kind::Restored, prod)]);
+    let restored = bucket.add("prod", 30, &[(Kind::Restored, prod)]);
     assert_eq!(check(&bucket, at("staging")), Ok(()));
     // A record without `peer_addresses` has no installation.
     for installation in [at("prod"), Installation::default()] {
-        assert_eq!(check(&bucket, installation), Err(vec![latest(None)]));
+        assert_eq!(
+            check(&bucket, installation),
+            Err(vec![latest(Some(restored)), latest(Some(staging))])
+        );
     }
 }
 

@@ -7,7 +7,8 @@ use membership::{Member, Membership};
 
 use super::*;
 use crate::{
-    plan::{PlanError, Selection},
+    plan::{PlanError, Reason, Selection},
+    retention,
     succession::{Addresses, Installation, Survey},
 };
 
@@ -23,7 +24,8 @@ fn next_at(previous: &Bench, hosts: &[&str]) -> Bench {
     run_at(previous.another(quick()), hosts)
 }
 
-/// Runs the first of the `stored` members as the leader. The one at `learner` does not vote.
+/// Runs the first of the `stored` members as the leader. The one at `learner` does not vote. An
+/// empty `advertised` stands for an unset flag.
 fn lead(mut bench: Bench, advertised: &str, stored: &[&str]) -> Bench {
     let urls = |host: &str| vec![format!("http://{host}:2380")];
     let members = stored.iter().zip(1..).map(|(host, id)| Member {
@@ -33,7 +35,8 @@ fn lead(mut bench: Bench, advertised: &str, stored: &[&str]) -> Bench {
         ..Member::default()
     });
     let members = Membership::from_members(CLUSTER, 1, members.collect::<Vec<_>>());
-    bench.send(Event::Addresses(Addresses::of_member(MemberId(1), &urls(advertised), &members)));
+    let advertised = if advertised.is_empty() { Vec::new() } else { urls(advertised) };
+    bench.send(Event::Addresses(Addresses::of_member(MemberId(1), &advertised, &members)));
     bench.load(5000);
     bench
 }
@@ -43,6 +46,51 @@ fn restored(bench: &Bench) -> Result<Timeline, PlanError> {
     let own = Installation::at(["a:2380"]);
     let survey = Survey::read(bench.catalog(), own.clone(), |_, _| Ok::<_, ()>(own.clone()));
     survey.unwrap().select(&Selection::new(Target::Latest, bench.wall_ms())).map(|it| it.timeline)
+}
+
+/// Restarts the only member, whose stored address is `a`.
+fn restart(previous: &Bench, advertised: &str) -> Bench {
+    let remembered = previous.shipper.status().timeline;
+    let shipper = Shipper::new(quick(), CLUSTER).with_past(remembered, Vec::new());
+    lead(Bench { shipper, ..previous.another(quick()) }, advertised, &["a"])
+}
+
+#[test]
+fn an_unset_flag_is_not_a_move() {
+    for first in ["", "a", "localhost"] {
+        let mut bench = lead(Bench::new(quick()), first, &["a"]);
+        for advertised in ["", "a", ""] {
+            bench = restart(&bench, advertised);
+            assert_eq!((bench.catalog().timelines.len(), bench.problems()), (1, vec![]));
+        }
+        assert_eq!(restart(&bench, "copy").problems(), ["conflict"]);
+    }
+}
+
+#[test]
+fn a_changing_address_neither_selects_a_timeline_nor_lets_one_expire() {
+    let mut bench = lead(Bench::new(quick()), "a", &["a"]);
+    for advertised in ["x", "y", "", ""] {
+        bench = restart(&bench, advertised);
+        assert_eq!(bench.problems(), ["conflict"]);
+    }
+    let Err(PlanError::Ambiguous { choices, .. }) = restored(&bench) else { panic!("it must ask") };
+    assert_eq!(choices.len(), 3);
+
+    let catalog = bench.catalog();
+    let keep = retention::Keep { moments_ms: 0, days: 0 };
+    for own in catalog.heads() {
+        let expired = retention::expired(&catalog, own, bench.wall_ms() + 2 * 86_400_000, &keep);
+        assert!(expired.iter().all(|object| object.timeline() == own), "{expired:?}");
+    }
+}
+
+#[test]
+fn writes_after_a_move_are_not_ignored_for_lack_of_a_full_backup() {
+    let mut moved = restart(&lead(Bench::new(quick()), "a", &["a"]), "x");
+    let own = moved.shipper.status().timeline.unwrap().prefix();
+    moved.bucket.retain(|name, _| !(name.starts_with(&own) && name.contains("/base/")));
+    assert!(matches!(restored(&moved), Err(PlanError::Unreachable { reason: Reason::Gap, .. })));
 }
 
 #[test]
@@ -66,7 +114,7 @@ fn a_recovered_learner_continues_the_backup_but_a_copy_that_lists_it_does_not() 
 }
 
 #[test]
-fn a_restore_asks_about_a_forced_follower_unless_its_cluster_has_outlasted_it() {
+fn a_restore_asks_about_a_forced_follower_even_if_its_cluster_has_outlasted_it() {
     let mut original = lead(Bench::new(quick()), "a", &["a", "b", "c"]);
     let forced = lead(original.another(quick()), "unknown", &["b"]);
     assert_eq!(forced.problems(), ["conflict"]);
@@ -74,7 +122,7 @@ fn a_restore_asks_about_a_forced_follower_unless_its_cluster_has_outlasted_it() 
 
     original.bucket = forced.bucket;
     original.load(10_000);
-    assert_eq!(restored(&original).ok(), original.shipper.status().timeline);
+    assert!(matches!(restored(&original), Err(PlanError::Ambiguous { .. })));
 }
 
 #[test]
@@ -84,7 +132,8 @@ fn a_grown_copy_marks_the_address_of_its_original_only_once_it_is_accepted() {
     let mut added = lead(copy.another(quick()), "added", &["added", "a"]);
     for bench in [&copy, &added] {
         assert_eq!((bench.catalog().timelines.len(), bench.problems()), (2, vec!["conflict"]));
-        assert_eq!(restored(bench).ok(), original.shipper.status().timeline);
+        let own = bench.shipper.status().timeline.unwrap();
+        assert_eq!(Installation::at(["a:2380"]).has_marked(own, &bench.catalog()), Some(false));
     }
 
     added.send(Event::TakeFullBackup { accept: true });

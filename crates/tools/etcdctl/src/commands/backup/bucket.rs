@@ -18,6 +18,7 @@ use go_flags::{
 use go_text::{duration, size};
 use restore::State;
 
+use super::members::with_live_timeline;
 use crate::{
     printer::{Record, Records, Value},
     session::Session,
@@ -118,7 +119,16 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let began = Instant::now();
     let began_ms = restore::now_ms();
     let catalog = fetch.catalog()?;
-    let plan = fetch.plan(&catalog, &restore::flags::selection(flags)?)?;
+    let selection = with_live_timeline(&session, &catalog, restore::flags::selection(flags)?);
+    let plan = fetch.plan(&catalog, &selection)?;
+    if selection.live_timeline.is_some() {
+        eprintln!(
+            "Warning: several timelines could be the latest one, so this verifies the running \
+             cluster's. To restore it, pass --timeline {}.",
+            plan.timeline
+        );
+    }
+
     let dated = |time_ms, has_passed| catalog.date_test_restore(plan.timeline, time_ms, has_passed);
     let failed = |failure: Failure| {
         if fetch.has_found_corruption() {

@@ -11,7 +11,12 @@ use api::{
         BackupStatusRequest, BackupStatusResponse, MakeBaseRequest, backup_status_response::Doing,
     },
 };
-use backup::{plan::Moment, shipper::Aspect};
+use backup::{
+    catalog::Catalog,
+    names::Timeline,
+    plan::{Moment, Selection},
+    shipper::Aspect,
+};
 use client::{client::Client, error::Error};
 use go_flags::{
     Invocation,
@@ -66,6 +71,23 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
         Records::List(&list).print(session.format)?;
     }
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
+}
+
+/// Adds the running cluster's timeline to a selection that could mean several lineages. If no
+/// member reports one, the selection stays ambiguous, and its refusal lists the candidates.
+pub(super) fn with_live_timeline(
+    session: &Session,
+    catalog: &Catalog,
+    selection: Selection,
+) -> Selection {
+    if selection.timeline.is_some() || catalog.heads().len() <= 1 {
+        return selection;
+    }
+
+    let _muted = session.mute_client_log();
+    let client = session.timed_client().ok();
+    let status = client.and_then(|it| session.run(it.backup_status(BackupStatusRequest {})).ok());
+    Selection { live_timeline: status.and_then(|it| Timeline::parse(&it.history)), ..selection }
 }
 
 /// Returns the verdict, and the problems in one line.

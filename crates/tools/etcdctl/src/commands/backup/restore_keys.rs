@@ -28,6 +28,7 @@ use super::{
     apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
     changes::{Change, next_pair},
     deletions::Search,
+    members::with_live_timeline,
     object::{Object, is_kubernetes},
     pattern::{EXCLUDE, Exclusions, Pattern},
     source::{Source, restored},
@@ -148,6 +149,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let json = apply::is_json(&session)?;
 
     let fetch = restore::flags::open(&session.flags)?;
+    let selection = with_live_timeline(&session, &fetch.catalog()?, selection);
     let state = restored(&session, &fetch, selection, &first)?;
     let (now, revision) = Source::cluster(&session, &first)?;
     let comparison = compare(&now, &Source::backup(&state)?, &patterns, &rules)?;

@@ -31,6 +31,7 @@ use super::{
     apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
     changes::Change,
     deletions::Search,
+    members::with_live_timeline,
     pattern::{EXCLUDE, Exclusions},
     source::{Source, restored},
 };
@@ -85,6 +86,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let json = apply::is_json(&session)?;
     let fetch = restore::flags::open(&session.flags)?;
+    let selection = with_live_timeline(&session, &fetch.catalog()?, selection);
 
     let key = layout.namespace_key();
     let cluster = || Source::cluster(&session, key.as_bytes()).map(|(source, _)| source);

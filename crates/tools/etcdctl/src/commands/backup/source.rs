@@ -2,11 +2,8 @@
 
 use std::collections::VecDeque;
 
-use api::{
-    etcdserverpb::{MemberListRequest, RangeRequest},
-    kv::KeyValue,
-};
-use backup::{plan::Selection, succession::Installation};
+use api::{etcdserverpb::RangeRequest, kv::KeyValue};
+use backup::plan::Selection;
 use bytes::Bytes;
 use client::kv::get;
 use go_flags::exit::Failure;
@@ -71,8 +68,8 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Restores the selected state of the cluster's installation. A backup that ends at the cluster's
-/// current revision is up to date, however old its last timestamp is.
+/// Restores the selected state. A backup that ends at the cluster's current revision is up to date,
+/// however old its last timestamp is.
 pub(super) fn restored(
     session: &Session,
     fetch: &Fetch,
@@ -80,14 +77,7 @@ pub(super) fn restored(
     key: &[u8],
 ) -> Result<State, Failure> {
     let (_, revision) = Source::cluster(session, key)?;
-    let selection = Selection { live_revision: Some(revision), ..selection };
-    let request = MemberListRequest { linearizable: false };
-    // A user who may not list the members must name the timeline if there are several.
-    let Ok(listed) = session.run(session.timed_client()?.member_list(request)) else {
-        return State::select(fetch, &selection);
-    };
-    let own = Installation::at(listed.members.iter().flat_map(|member| &member.peer_urls));
-    State::temporary(fetch, &fetch.plan_for(&fetch.survey(own)?, &selection)?)
+    State::select(fetch, &Selection { live_revision: Some(revision), ..selection })
 }
 
 /// Returns the request for all keys with a prefix.

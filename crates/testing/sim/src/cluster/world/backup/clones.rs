@@ -6,13 +6,13 @@ use std::convert::Infallible;
 
 use ::backup::{
     catalog::Catalog,
-    names::{Idle, Timeline},
-    plan::{Selection, Target},
+    names::Timeline,
+    plan::{PlanError, Selection, Target},
     retention::Keep,
     shipper::{Aspect, Event, Settings, Shipper},
     succession::{Addresses, Installation, Survey},
 };
-use api::{ids::RaftIndex, raftpb::Entry};
+use api::raftpb::Entry;
 use membership::{Member, Membership};
 use rand::Rng;
 
@@ -72,17 +72,24 @@ impl Trial {
         self.cluster.shipper.status().problems.iter().any(|it| it.aspect == Aspect::Conflict)
     }
 
-    /// Returns the timeline that a restore at a member's address reads, if all full backups list
-    /// it, and the original was still running when its copy began.
-    fn restored_at(&self, member: &Member, original: Timeline) -> Option<Timeline> {
+    /// Returns whether a restore at a member's address, which all full backups list, asks for a
+    /// timeline and offers the original.
+    fn restore_offers(&self, member: &Member, original: Timeline) -> bool {
         let own = Installation::at(&member.peer_urls);
-        let mut catalog = Catalog::read(self.bucket.all());
-        let time_ms = catalog.timelines.keys().next_back()?.start_ms;
-        catalog.timelines.get_mut(&original)?.idle.insert(Idle { index: RaftIndex(1), time_ms });
-
+        let catalog = Catalog::read(self.bucket.all());
         let Ok(survey) =
             Survey::read(catalog, own.clone(), |_, _| Ok::<_, Infallible>(own.clone()));
-        survey.select(&Selection::new(Target::Latest, self.time_ms)).ok().map(|plan| plan.timeline)
+        match survey.select(&Selection::new(Target::Latest, self.time_ms)) {
+            Err(PlanError::Ambiguous { choices, .. }) => {
+                choices.iter().any(|choice| choice.starts_with(&original.to_string()))
+            }
+            // The copy is not a candidate until it has a full backup.
+            _ if survey.catalog.heads() != [original] => false,
+            Err(PlanError::Unreachable { nearest, .. }) => {
+                nearest.before.is_some_and(|point| point.timeline == original)
+            }
+            plan => plan.is_ok_and(|plan| plan.timeline == original),
+        }
     }
 }
 
@@ -105,14 +112,18 @@ impl Backup {
         let added = member_of(ADDED, false);
 
         // One voter of several may move, and a sole voter's stored address may be any.
-        let mut trial = Trial::new(self, original, self.reads.last_entry.clone());
-        let has_conflict = match voters.len() {
-            1 => trial.lead(source, std::slice::from_ref(&moved), Some(original)),
-            _ => trial.lead(&moved, members, Some(original)),
+        let sole = std::slice::from_ref(source);
+        let in_place = match voters.len() {
+            1 => (source, std::slice::from_ref(&moved)),
+            _ => (&moved, members),
         };
-        ran(Check::ClonedBackup);
-        if has_conflict {
-            return fail(Check::ClonedBackup, "a member of the original is taken for a copy");
+        let without_flag = Member { peer_urls: Vec::new(), ..source.clone() };
+        for (leader, stored) in [in_place, (&without_flag, sole)] {
+            let mut trial = Trial::new(self, original, self.reads.last_entry.clone());
+            ran(Check::ClonedBackup);
+            if trial.lead(leader, stored, Some(original)) {
+                return fail(Check::ClonedBackup, "a member of the original is taken for a copy");
+            }
         }
 
         // The copy's WAL may no longer have the entry that the timeline ends with.
@@ -136,8 +147,8 @@ impl Backup {
                 "changes its original's timeline"
             } else if !has_conflict {
                 "reports no conflict"
-            } else if trial.restored_at(source, original) != Some(original) {
-                "changes what its original restores"
+            } else if !trial.restore_offers(source, original) {
+                "leaves a restore no choice between it and its original"
             } else {
                 continue;
             };

@@ -1,13 +1,14 @@
 //! A second installation on the same bucket. After the run, a careless operator rehearses the
-//! restore there with production's backup URL, and production must still restore what it would have
-//! before. Production is then lost repeatedly, with a value of `--restore-from` left set.
+//! restore there with production's backup URL. Production may then have to name its timeline, and
+//! must still restore what it would have before. It is then lost repeatedly, with a value of
+//! `--restore-from` left set.
 
 use std::convert::Infallible;
 
 use ::backup::{
     catalog::Catalog,
     names::Timeline,
-    plan::{Selection, Target},
+    plan::{PlanError, Selection, Target},
     revisions::{self, Earlier},
     shipper::Settings,
     succession::{Installation, Recorded, Survey, request},
@@ -65,6 +66,17 @@ impl Shared {
         format!("{plan:?}, {successor:?}, {:?}", survey.check_unspent(selection, &self.records))
     }
 
+    /// Returns whether a founder of production has to choose between a timeline of its own and one
+    /// of staging, which could be production at new addresses.
+    fn offers_both(&self, selection: &Selection) -> bool {
+        let plan = survey(&self.bucket, &self.production).select(selection);
+        let Err(PlanError::Ambiguous { choices, .. }) = plan else { return false };
+        let offered = choices.iter().filter_map(|it| Timeline::parse(it.split(' ').next()?));
+        let (staging, own): (Vec<_>, Vec<_>) =
+            offered.partition(|it| STAGING_IDS.contains(&it.cluster.0));
+        !staging.is_empty() && !own.is_empty()
+    }
+
     /// Founds a cluster as `--restore-from` does, and runs it until it has a full backup. Returns
     /// false if the value is refused.
     fn found(&mut self, url: &str, selection: &Selection) -> bool {
@@ -110,9 +122,9 @@ impl Shared {
 }
 
 impl Backup {
-    /// Returns production's address in the full backups, and those in the peer markers.
-    pub(super) fn production(&self) -> Installation {
-        Installation::at(self.promises.voters.0.iter().map(String::as_str).chain([PRODUCTION]))
+    /// Returns production's address in the full backups.
+    pub(super) fn production() -> Installation {
+        Installation::at([PRODUCTION])
     }
 
     pub(in crate::cluster) fn check_installations(&self, now_ms: u64) -> Result<(), Failure> {
@@ -138,7 +150,7 @@ impl Backup {
             bucket,
             records: Vec::new(),
             settings: self.settings.clone(),
-            production: self.production(),
+            production: Backup::production(),
         };
         let before = Vec::from_iter(values.iter().map(|it| shared.outcome(it)));
         for _ in 0..3 {
@@ -147,7 +159,7 @@ impl Backup {
             for (value, before) in values.iter().zip(&before) {
                 let after = shared.outcome(value);
                 ran(Check::Installations);
-                if after != *before {
+                if after != *before && !shared.offers_both(value) {
                     let what = format!("{} led to {before}, and now to {after}", request(value));
                     return fail(
                         Check::Installations,

@@ -98,7 +98,7 @@ impl Backup {
     }
 
     /// Whether a timeline has a successor, and no segment after a point. It may still have a later
-    /// full backup, because those do not wait for the segments before them.
+    /// full backup, whose segment was lost or could not be read from the WAL.
     fn is_last_shipped(&self, catalog: &Catalog, point: Point) -> bool {
         catalog.timelines.keys().any(|it| *it > point.timeline)
             && self.intact_segments(point.timeline).all(|it| it.last <= point.index)

@@ -163,7 +163,7 @@ impl Backup {
     pub(in crate::cluster) fn check_successors(&self, own: Timeline) -> Result<(), Failure> {
         use Restore::{AfterStop, Drill, WhileRunning};
         let cluster = ClusterId(!CLUSTER.0);
-        let survey = survey(&self.bucket, &self.production());
+        let survey = survey(&self.bucket, &Backup::production());
         let before = &survey.catalog;
         let marker = survey.name_successor(own, cluster).filter(|_| before.heads().contains(&own));
         // A deposed leader may have begun a later timeline.
