@@ -82,6 +82,7 @@ lives /var/lib/etcd/watchdog OXETCD_WATCHDOG_SEC=0
 run watchdog_is '0|infinity'
 echo OXETCD_WATCHDOG_SEC=3 >>host/etc/default/etcd
 run host systemctl restart etcd
+eventually watchdog_is 3s
 run host systemctl kill --signal=STOP etcd
 eventually logged 'Watchdog timeout'
 drop_in etcd
