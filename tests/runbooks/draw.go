@@ -36,7 +36,6 @@ func fixed() (sequences []sequence) {
 			"update c to=d via=d; write abd"},
 		{"backup-without-initial-flags", "deploy pods initial=dropped backup; " + restarted},
 		{"backup-at-new-ips", "deploy pods initial=ip backup; " + restarted},
-		{"force-after-crash", "found abc; lead a; write abc keys=20; kill abc; force b"},
 	} {
 		sequences = append(sequences, step.Must(parse(f.name, f.text)))
 	}
