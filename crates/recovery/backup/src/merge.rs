@@ -71,6 +71,12 @@ pub fn choose(segments: &[(Segment, u64)], policy: &Policy) -> Option<Range<usiz
     None
 }
 
+/// Returns the segments that can be merged without losing the newest distinctive name.
+pub(crate) fn mergeable<T>(segments: &[(Segment, T)]) -> &[(Segment, T)] {
+    let newest = segments.iter().rposition(|(it, _)| it.is_distinctive());
+    newest.map_or(segments, |at| &segments[..=at])
+}
+
 /// The name of the result of merging a chain; `None` if the chain is empty.
 pub fn name(chain: &[Segment]) -> Option<Segment> {
     chain.iter().copied().reduce(|merged, next| Segment {

@@ -54,6 +54,14 @@ pub struct Segment {
     pub time_ms: u64,
 }
 
+impl Segment {
+    /// Whether its name tells Raft logs apart. A new leader's first entry has no data, so a fork
+    /// can have the same one. The newest such name therefore survives cuts and merges.
+    pub(crate) fn is_distinctive(&self) -> bool {
+        self.crc != 0
+    }
+}
+
 /// An empty object which records that a full backup and the segments after it were verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Verification {

@@ -238,7 +238,9 @@ impl ActiveTimeline {
             return Err(CutError::NotContiguous(self.next));
         }
 
-        let timestamps = notes.timestamps(entries, self.time_ms);
+        // Empty entries at the end get a segment of their own, so that this one is distinctive.
+        let empty = entries.iter().rev().position(|it| !it.data.is_empty()).unwrap_or(0);
+        let timestamps = notes.timestamps(&entries[..entries.len() - empty], self.time_ms);
         if timestamps.clock_went_back {
             // Uploads in flight still belong to this timeline.
             return if self.puts.is_empty() { Err(CutError::ClockWentBack) } else { Ok(()) };
@@ -250,9 +252,9 @@ impl ActiveTimeline {
         self.next = writer.last();
         self.time_ms = self.time_ms.max(timestamps.exact_ms());
         self.revision = self.revision.max(notes.revision_at(last).unwrap_or(0));
-        // After a full segment the next one follows at once.
+        // After a full or shortened segment the next one follows at once.
         let is_full = writer.bytes() >= cx.settings.segment_bytes;
-        self.cut_ms = if is_full { 0 } else { cx.now_ms };
+        self.cut_ms = if is_full || empty > 0 { 0 } else { cx.now_ms };
 
         let name = names::Segment {
             first: RaftIndex(last.0 + 1 - writer.entries()),

@@ -91,6 +91,7 @@ impl Confirmations {
 
         let mut recent = std::mem::take(&mut self.recent);
         recent.sort_by_key(|(segment, _)| *segment);
+        let recent = merge::mergeable(&recent);
         let parts: Vec<Segment> = recent.iter().map(|(segment, _)| *segment).collect();
         let is_chain = parts.windows(2).all(|pair| pair[0].last.next() == pair[1].first);
         let Some(into) = merge::name(&parts).filter(|_| is_chain && parts.len() > 1) else {

@@ -162,7 +162,8 @@ impl Shipper {
     }
 
     /// Compares the segment after which a timeline would be continued. A leader that has failed may
-    /// have left later segments or a later full backup, and the Raft log must not contradict those.
+    /// have left later segments or a later full backup, and the Raft log must not contradict those,
+    /// or the newest distinctive segment.
     fn compare_timeline(&mut self, timeline: Timeline, end: Option<Segment>) -> Verdict {
         let verdict = end.map_or(Verdict::Purged, |end| self.compare(timeline, end.into()));
         if !matches!(verdict, Verdict::Same | Verdict::Purged) || is_on(Mutant::LaterObjectsIgnored)
@@ -170,11 +171,19 @@ impl Shipper {
             return verdict;
         }
 
-        let segment = self.cx.listing.contents(timeline).and_then(|it| it.ends().pop());
+        let contents = self.cx.listing.contents(timeline);
+        let segment = contents.and_then(|it| it.ends().pop());
         let full_backup = self.cx.listing.newest_full_backup(timeline);
         let newest = [segment.map(End::from), full_backup.map(End::from)].into_iter().flatten();
-        for later in newest.filter(|it| end.is_none_or(|end| end.last < it.last)) {
-            match self.compare(timeline, later) {
+        let later = newest.filter(|it| end.is_none_or(|end| end.last < it.last));
+
+        // A follower that has joined would otherwise scan its WAL at each listing.
+        let needs_proof = self.cx.member.writes() || self.hold == RaftIndex(0);
+        let segments = contents.into_iter().flat_map(|it| it.segments.keys().copied());
+        let proof =
+            segments.filter(|it| needs_proof && it.is_distinctive()).max_by_key(|it| it.last);
+        for entry in later.chain(proof.map(End::from)) {
+            match self.compare(timeline, entry) {
                 Verdict::Same | Verdict::Purged => {}
                 other => return other,
             }

@@ -104,7 +104,7 @@ impl Upkeep {
             return;
         }
 
-        let mut segments = active.confirmations.confirmed_prefix(layers);
+        let mut segments = merge::mergeable(active.confirmations.confirmed_prefix(layers));
         let run = loop {
             let Some(run) = merge::choose(segments, &cx.settings.merge) else { return };
             let parts: Vec<Segment> = segments[run.clone()].iter().map(|(it, _)| *it).collect();

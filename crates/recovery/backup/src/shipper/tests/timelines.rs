@@ -370,3 +370,36 @@ fn a_timeline_that_has_lost_its_markers_does_not_supersede_another_cluster() {
         assert_eq!(next.problems(), ["conflict"]);
     }
 }
+
+/// Commits these writes and then an entry without data, as a new leader does.
+fn write_and_elect(bench: &mut Bench, data: &'static str, pause_ms: u64) {
+    for data in [data, data, ""] {
+        bench.data = data.into();
+        bench.commit(1);
+        bench.run(pause_ms);
+    }
+}
+
+#[test]
+fn a_rollback_is_found_although_both_logs_end_with_the_same_empty_entry() {
+    // The entries are due for one segment, for a merge from memory, and for one in the storage.
+    for pause_ms in [0, 600, 6000] {
+        let merge = Policy { count: 3, ..Policy::default() };
+        let mut old = Bench::new(Settings { merge, ..Settings::default() });
+        old.commit(5);
+        old.run(20_000);
+        write_and_elect(&mut old, "lost", pause_ms);
+        old.run(MINUTE_MS);
+        assert_eq!(old.end().0, 8);
+
+        let mut next = old.another(quick());
+        next.load(5000);
+        assert_eq!((next.catalog().timelines.len(), next.problems()), (1, vec![]));
+
+        let mut fork = Bench { term: old.term, ..old.another(quick()) };
+        fork.log.truncate(5);
+        write_and_elect(&mut fork, "other", 0);
+        fork.load(5000);
+        assert_eq!(fork.problems(), ["conflict"], "after pauses of {pause_ms} ms");
+    }
+}
