@@ -14,7 +14,7 @@ use backend::{
 };
 use backup::{
     info::Info,
-    plan::{Plan, Selection},
+    plan::Plan,
     replay::{self, Change, Replay, ReplayError},
     segment::SAMPLING_MS,
 };
@@ -60,12 +60,6 @@ impl Files {
 }
 
 impl State {
-    /// Restores the selected state to a temporary directory, or fails with the nearest restore
-    /// points.
-    pub fn select(fetch: &Fetch, selection: &Selection) -> Result<State, Failure> {
-        State::temporary(fetch, &fetch.plan(&fetch.catalog()?, selection)?)
-    }
-
     /// Follows a plan in unlinked files under `$TMPDIR`, so that no decrypted data outlasts the
     /// process, however that ends.
     pub fn temporary(fetch: &Fetch, plan: &Plan) -> Result<State, Failure> {
@@ -194,7 +188,7 @@ impl Keys {
 
 #[cfg(test)]
 mod tests {
-    use backup::plan::Target;
+    use backup::plan::{Selection, Target};
 
     use super::*;
 
@@ -203,7 +197,8 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).unwrap();
         let url = format!("file://{}/tests/conformance/testdata/backup-60551bf", root.display());
         let fetch = Fetch::open(&url, None, crate::Reporter::SILENT).unwrap();
-        let state = State::select(&fetch, &Selection::new(Target::Latest, 1 << 42)).unwrap();
+        let plan = fetch.plan(&fetch.catalog().unwrap(), &Selection::new(Target::Latest, 1 << 42));
+        let state = State::temporary(&fetch, &plan.unwrap()).unwrap();
         assert!(!state._directory.as_ref().unwrap().path().exists());
         let request = RangeRequest { key: "c".into(), ..RangeRequest::default() };
         assert_eq!(state.keys().unwrap().range(&request).unwrap().0.len(), 1);

@@ -139,16 +139,18 @@ impl Catalog {
     }
 
     /// Returns whether the backup shows entries after the end of a plan that no full backup leads
-    /// to. Those from other peer URLs count, because the cluster may have moved.
+    /// to. Those from other peer URLs count unless the cluster has outlasted their start, because
+    /// it may have moved.
     fn has_lost_end(&self, plan: &Plan, selection: &Selection) -> bool {
         self.timelines.range(plan.timeline..).any(|(timeline, contents)| {
             if *timeline == plan.timeline {
                 return contents.idle.last().is_some_and(|idle| idle.index > plan.end());
             }
+            let may_have_moved = self.found_elsewhere(*timeline).contains(&plan.timeline)
+                && !self.outlasts(plan.timeline, *timeline);
             selection.timeline.is_none()
                 && contents.segments.keys().any(|segment| segment.revision > plan.end_revision())
-                && (self.lineage(*timeline).contains(&plan.timeline)
-                    || self.found_elsewhere(*timeline).contains(&plan.timeline))
+                && (self.lineage(*timeline).contains(&plan.timeline) || may_have_moved)
         })
     }
 

@@ -83,8 +83,8 @@ impl FullBackups {
         let index = waiting.snapshot.full_backup.index;
 
         let is_reached = cx.listing.reaching(active.timeline, index).any(|it| active.knows(it));
-        // While the WAL cannot be read, only full backups advance the restore point.
-        let is_unreachable = cx.errors.get(Aspect::Wal).is_some();
+        // While the WAL is reported as unreadable, only full backups advance the restore point.
+        let is_unreachable = cx.errors.problems(cx.now_ms).any(|it| it.aspect == Aspect::Wal);
         if is_reached || is_unreachable || is_on(Mutant::FullBackupAhead) {
             return cx.ask(Call::FullBackup, Work::Publish(waiting.snapshot));
         }

@@ -87,10 +87,17 @@ fn a_changing_address_neither_selects_a_timeline_nor_lets_one_expire() {
 
 #[test]
 fn writes_after_a_move_are_not_ignored_for_lack_of_a_full_backup() {
-    let mut moved = restart(&lead(Bench::new(quick()), "a", &["a"]), "x");
+    let mut original = lead(Bench::new(quick()), "a", &["a"]);
+    let mut moved = restart(&original, "x");
     let own = moved.shipper.status().timeline.unwrap().prefix();
     moved.bucket.retain(|name, _| !(name.starts_with(&own) && name.contains("/base/")));
     assert!(matches!(restored(&moved), Err(PlanError::Unreachable { reason: Reason::Gap, .. })));
+
+    // An original that uploads again has not moved, although its revision is lower.
+    original.bucket = moved.bucket;
+    original.run(5000);
+    original.load(1000);
+    assert_eq!(restored(&original).ok(), original.shipper.status().timeline);
 }
 
 #[test]

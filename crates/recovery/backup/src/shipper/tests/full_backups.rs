@@ -88,6 +88,9 @@ fn a_full_backup_does_not_wait_for_a_gap_before_its_segment() {
 fn a_full_backup_does_not_wait_for_an_unreadable_wal() {
     let mut bench = Bench { refuses: |work| matches!(work, Work::Read { .. }), ..lagging() };
     back_up_now(&mut bench);
+    assert_eq!(full_backups(&bench), [5], "one failed read is no reason");
+
+    bench.run(15_000);
     assert_eq!(full_backups(&bench), [5, 10]);
 }
 

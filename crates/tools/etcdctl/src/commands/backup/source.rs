@@ -77,7 +77,16 @@ pub(super) fn restored(
     key: &[u8],
 ) -> Result<State, Failure> {
     let (_, revision) = Source::cluster(session, key)?;
-    State::select(fetch, &Selection { live_revision: Some(revision), ..selection })
+    let selection = Selection { live_revision: Some(revision), ..selection };
+    let plan = fetch.plan(&fetch.catalog()?, &selection)?;
+    if selection.live_timeline.is_some() {
+        eprintln!(
+            "Warning: the backup has conflicting timelines, and this reads {}. To read another one \
+             that `etcdctl backup ls` shows, pass --timeline.",
+            plan.timeline
+        );
+    }
+    State::temporary(fetch, &plan)
 }
 
 /// Returns the request for all keys with a prefix.

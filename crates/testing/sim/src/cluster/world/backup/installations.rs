@@ -56,25 +56,45 @@ struct Shared {
     production: Installation,
 }
 
+/// What a founder of production would do with a value.
+struct Outcome {
+    text: String,
+    /// The timeline that it restores, or those between which the operator must choose.
+    timeline: Option<Timeline>,
+    offered: Vec<Timeline>,
+    is_spent: bool,
+}
+
+impl Outcome {
+    /// Returns whether it differs from `before` only in that it asks about staging, which could be
+    /// production at new addresses.
+    fn only_adds_staging_to(&self, before: &Outcome) -> bool {
+        let is_staging = |it: &Timeline| STAGING_IDS.contains(&it.cluster.0);
+        // A revision at which a timeline begins is restored from its predecessor.
+        let is_own =
+            |it: &Timeline| !is_staging(it) && before.timeline.is_none_or(|own| own <= *it);
+        self.is_spent == before.is_spent
+            && self.offered.iter().any(is_staging)
+            && self.offered.iter().any(is_own)
+    }
+}
+
 impl Shared {
-    /// Returns what a founder of production would do with a value, in a form that can be compared.
-    fn outcome(&self, selection: &Selection) -> String {
+    fn outcome(&self, selection: &Selection) -> Outcome {
         let survey = survey(&self.bucket, &self.production);
         let plan = survey.select(selection);
         let timeline = plan.as_ref().ok().map(|plan| plan.timeline);
         let successor = timeline.and_then(|it| survey.name_successor(it, ClusterId(0)));
-        format!("{plan:?}, {successor:?}, {:?}", survey.check_unspent(selection, &self.records))
-    }
+        let spent = survey.check_unspent(selection, &self.records);
+        let text = format!("{plan:?}, {successor:?}, {spent:?}");
 
-    /// Returns whether a founder of production has to choose between a timeline of its own and one
-    /// of staging, which could be production at new addresses.
-    fn offers_both(&self, selection: &Selection) -> bool {
-        let plan = survey(&self.bucket, &self.production).select(selection);
-        let Err(PlanError::Ambiguous { choices, .. }) = plan else { return false };
-        let offered = choices.iter().filter_map(|it| Timeline::parse(it.split(' ').next()?));
-        let (staging, own): (Vec<_>, Vec<_>) =
-            offered.partition(|it| STAGING_IDS.contains(&it.cluster.0));
-        !staging.is_empty() && !own.is_empty()
+        let offered = match plan {
+            Err(PlanError::Ambiguous { choices, .. }) => {
+                choices.iter().filter_map(|it| Timeline::parse(it.split(' ').next()?)).collect()
+            }
+            _ => Vec::new(),
+        };
+        Outcome { text, timeline, offered, is_spent: spent.is_err() }
     }
 
     /// Founds a cluster as `--restore-from` does, and runs it until it has a full backup. Returns
@@ -159,7 +179,8 @@ impl Backup {
             for (value, before) in values.iter().zip(&before) {
                 let after = shared.outcome(value);
                 ran(Check::Installations);
-                if after != *before && !shared.offers_both(value) {
+                if after.text != before.text && !after.only_adds_staging_to(before) {
+                    let [before, after] = [&before.text, &after.text];
                     let what = format!("{} led to {before}, and now to {after}", request(value));
                     return fail(
                         Check::Installations,
