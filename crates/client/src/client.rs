@@ -449,7 +449,8 @@ impl Client {
                 Some(Credentials::Password { name, password })
                     if !name.is_empty() && !password.is_empty()
             ),
-            has_token: matches!(credentials, Some(Credentials::Token(_))),
+            has_token: self.options.token.is_some()
+                || matches!(credentials, Some(Credentials::Token(_))),
             endpoints,
         }
     }

@@ -164,6 +164,14 @@ async fn a_rejected_token_is_refreshed_with_the_password() {
 }
 
 #[tokio::test]
+async fn a_rejected_token_of_another_caller_is_reported_at_once() {
+    let server = Fake::start(|_| fail(Etcd::InvalidAuthToken)).await;
+    let proxy = client(&[&server]).await.with_token("expired".parse().unwrap());
+    assert!(proxy.put(put("a")).await.unwrap_err().is(Etcd::InvalidAuthToken));
+    assert_eq!(server.received("KV/Put").len(), 1);
+}
+
+#[tokio::test]
 async fn wrong_credentials_make_no_client_and_none_are_needed_without_authentication() {
     let refusing = Fake::start(|_| fail(Etcd::AuthFailed)).await;
     let mut settings = config(&[refusing.address]);
