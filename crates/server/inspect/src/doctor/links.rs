@@ -41,7 +41,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
             list(errors)
         );
         let remedy = format!(
-            "check --listen-peer-urls of {name}, and the firewall, DNS and peer certificates on both sides"
+            "check --listen-peer-urls of {name}, and the firewall, DNS and peer certificates on both \
+             sides; if {name} has moved, update its peer URL in the member list"
         );
         Some(Warning.of("peer-link", problem, &remedy).about(to.id))
     };

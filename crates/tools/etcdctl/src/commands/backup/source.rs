@@ -78,15 +78,17 @@ pub(super) fn restored(
 ) -> Result<State, Failure> {
     let (_, revision) = Source::cluster(session, key)?;
     let selection = Selection { live_revision: Some(revision), ..selection };
-    let plan = fetch.plan(&fetch.catalog()?, &selection)?;
-    if selection.live_timeline.is_some() {
+    let catalog = fetch.catalog()?;
+    if selection.live_timeline.is_some()
+        && let Some(newest) = catalog.timelines(&selection).unwrap_or_default().pop()
+    {
         eprintln!(
-            "Warning: the backup has conflicting timelines, and this reads {}. To read another one \
-             that `etcdctl backup ls` shows, pass --timeline.",
-            plan.timeline
+            "Warning: the backup has conflicting timelines, and this reads only {newest} and those \
+             that it continues. To read another one that `etcdctl backup ls` shows, as after a \
+             rollback or a loss of data, pass --timeline."
         );
     }
-    State::temporary(fetch, &plan)
+    State::temporary(fetch, &fetch.plan(&catalog, &selection)?)
 }
 
 /// Returns the request for all keys with a prefix.
