@@ -328,7 +328,7 @@ impl Client {
             if matches!(error, Error::DeadlineExceeded { .. }) || attempt == MAX_ATTEMPTS {
                 return Err(misdirected.unwrap_or(error));
             }
-            match retry::next(&error, self.retry_context(policy, endpoints)) {
+            match retry::next(&error, self.retry_context(policy, endpoints, attempt)) {
                 Next::Fail => return Err(error),
                 Next::Again => {}
                 Next::Authenticate => self.refresh_token().await?,
@@ -440,7 +440,7 @@ impl Client {
         request
     }
 
-    fn retry_context(&self, policy: Policy, endpoints: usize) -> RetryContext {
+    fn retry_context(&self, policy: Policy, endpoints: usize, attempts: usize) -> RetryContext {
         let credentials = &self.shared.config.credentials;
         RetryContext {
             policy,
@@ -449,7 +449,7 @@ impl Client {
                 Some(Credentials::Password { name, password })
                     if !name.is_empty() && !password.is_empty()
             ),
-            has_token: self.options.token.is_some()
+            has_token: self.options.token.is_some() && attempts >= retry::CALLER_TOKEN_ATTEMPTS
                 || matches!(credentials, Some(Credentials::Token(_))),
             endpoints,
         }

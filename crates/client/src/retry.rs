@@ -13,6 +13,9 @@ use crate::{channel::NOT_SENT, error::Error};
 
 /// The maximum number of attempts of one unary call.
 pub(crate) const MAX_ATTEMPTS: usize = 100;
+/// The attempts with a rejected token of a proxy's caller. A concurrent change of roles or a single
+/// member may be the cause, but only the caller can replace a token that has expired.
+pub(crate) const CALLER_TOKEN_ATTEMPTS: usize = 5;
 /// The pause after each round of attempts on a quorum of the endpoints.
 const PAUSE: Duration = Duration::from_millis(25);
 /// The fraction by which a pause varies randomly.

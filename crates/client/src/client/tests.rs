@@ -164,11 +164,13 @@ async fn a_rejected_token_is_refreshed_with_the_password() {
 }
 
 #[tokio::test]
-async fn a_rejected_token_of_another_caller_is_reported_at_once() {
-    let server = Fake::start(|_| fail(Etcd::InvalidAuthToken)).await;
-    let proxy = client(&[&server]).await.with_token("expired".parse().unwrap());
-    assert!(proxy.put(put("a")).await.unwrap_err().is(Etcd::InvalidAuthToken));
-    assert_eq!(server.received("KV/Put").len(), 1);
+async fn a_rejected_token_of_another_caller_is_tried_only_a_few_times() {
+    for refusal in [Etcd::InvalidAuthToken, Etcd::AuthOldRevision] {
+        let server = Fake::start(move |_| fail(refusal)).await;
+        let proxy = client(&[&server]).await.with_token("expired".parse().unwrap());
+        assert!(proxy.put(put("a")).await.unwrap_err().is(refusal));
+        assert_eq!(server.received("KV/Put").len(), 5);
+    }
 }
 
 #[tokio::test]
