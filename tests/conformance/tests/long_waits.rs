@@ -153,7 +153,7 @@ async fn a_cancelled_waiter_of_a_deleted_user_removes_only_a_key_that_it_wrote_l
         waiting.abort();
         door.await_keys(&[1, 2]).await?;
 
-        // A wrong deletion could still be on its way, and would precede this write.
+        // A wrong deletion could still be in flight, and would precede this write.
         door.revoke(1).await?;
         door.await_keys(&[2]).await
     })

@@ -43,7 +43,7 @@ impl Catalog {
     }
 
     /// Whether the cluster of a timeline was still running at the start of another.
-    pub(crate) fn outlasts(&self, timeline: Timeline, other: Timeline) -> bool {
+    fn outlasts(&self, timeline: Timeline, other: Timeline) -> bool {
         self.timelines.get(&timeline).is_some_and(|it| it.last_ms() >= other.start_ms)
             && !is_on(Mutant::RunningClusterSuperseded)
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::{Moment, Nearest, Plan, PlanError, Reason, Span, Target};
 use crate::{catalog::Catalog, lineage::Kind, names::Timeline, segment::CLOCK_STEP_MS};
 
-/// How far the clock of the machine that restores may be behind the leader's.
+/// How far the clock of another machine may be behind the leader's.
 const SKEW_MS: u64 = 60_000;
 /// Why a time is ambiguous within one lineage.
 const OVERLAP: &str = "several clusters wrote to this URL or the leader's clock went back, so that \
@@ -147,7 +147,7 @@ impl Catalog {
                 return contents.idle.last().is_some_and(|idle| idle.index > plan.end());
             }
             let may_have_moved = self.found_elsewhere(*timeline).contains(&plan.timeline)
-                && !self.outlasts(plan.timeline, *timeline);
+                && self.timelines[&plan.timeline].last_ms() < timeline.start_ms + SKEW_MS;
             selection.timeline.is_none()
                 && contents.segments.keys().any(|segment| segment.revision > plan.end_revision())
                 && (self.lineage(*timeline).contains(&plan.timeline) || may_have_moved)

@@ -222,15 +222,17 @@ fn shortage(
         return Ok(Some("not enough free disk space for a test restore"));
     }
     let (used, free) = memory(vfs::memory::memory_bytes() as u64, &vfs::memory::read);
+    if used == 0 {
+        return Ok(Some("the memory that is free for a test restore cannot be measured"));
+    }
     Ok((free < memory_bytes(used)).then_some("not enough memory for a test restore"))
 }
 
 /// Returns the used and the free memory. With limited address space nothing is free, because the
-/// member's backend maps most of it. Neither is a test restore risked if the use is unknown.
+/// member's backend maps most of it.
 fn memory(limit: u64, read: vfs::memory::Read<'_>) -> (u64, u64) {
     let (used, free) = vfs::memory::used_and_free(limit, read);
-    let is_limited = vfs::memory::field(read, "/proc/self/limits", "Max address space").is_some();
-    (used, if is_limited || used == 0 { 0 } else { free })
+    (used, vfs::memory::field(read, "/proc/self/limits", "Max address space").map_or(free, |_| 0))
 }
 
 /// Reads every byte that a restore would read, checks the checksums, and records the verification.
@@ -263,6 +265,6 @@ mod tests {
         assert_eq!(memory(3072, "unlimited"), (1024, 2048));
         assert_eq!(memory(1 << 20, "unlimited"), (1024, 8192));
         assert_eq!(memory(1 << 20, "4000000000"), (1024, 0));
-        assert_eq!(super::memory(1 << 30, &|_| None), (0, 0));
+        assert_eq!(super::memory(1 << 30, &|_| None).0, 0);
     }
 }

@@ -95,7 +95,7 @@ fn writes_after_a_move_are_not_ignored_for_lack_of_a_full_backup() {
 
     // An original that uploads again has not moved, although its revision is lower.
     original.bucket = moved.bucket;
-    original.run(5000);
+    original.run(2 * MINUTE_MS);
     original.load(1000);
     assert_eq!(restored(&original).ok(), original.shipper.status().timeline);
 }

@@ -180,7 +180,8 @@ impl Backup {
                 let after = shared.outcome(value);
                 ran(Check::Installations);
                 if after.text != before.text && !after.only_adds_staging_to(before) {
-                    let [before, after] = [&before.text, &after.text];
+                    let before = &before.text;
+                    let after = &after.text;
                     let what = format!("{} led to {before}, and now to {after}", request(value));
                     return fail(
                         Check::Installations,
