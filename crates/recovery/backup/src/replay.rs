@@ -85,6 +85,8 @@ pub struct Replay {
     /// The last entry of the plan, and the latest time at which it is known to have been the last
     /// one.
     end: (RaftIndex, u64),
+    /// The revision that the cluster had reached by that entry, or a lower one.
+    end_revision: i64,
     /// The search for a target time, unless that is the time of the full backup.
     seek: Option<Seek>,
     at: Joint,
@@ -126,7 +128,8 @@ impl Replay {
 
         let at = Joint { index, term, crc: None };
         let end = (plan.end(), plan.idle_ms);
-        let mut replay = Replay { state, timeline, target, end, seek, at, progress };
+        let end_revision = plan.end_revision();
+        let mut replay = Replay { state, timeline, target, end, end_revision, seek, at, progress };
         replay.progress.is_reached = replay.is_at_target();
         Ok(replay)
     }
@@ -270,6 +273,11 @@ impl Replay {
             let only_here = Nearest { before: Some(here), after: None };
             let nearest = self.seek.map_or(only_here, |seek| seek.nearest(here));
             return Err(self.unreachable(Reason::TooLate, nearest));
+        }
+
+        let Progress { index, revision: found, .. } = self.progress;
+        if index >= end && found < self.end_revision && self.target != Target::Index(index) {
+            return Err(ReplayError::Revision { index, found, expected: self.end_revision });
         }
         self.state.commit()?;
         Ok(self.progress)

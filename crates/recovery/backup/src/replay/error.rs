@@ -38,6 +38,12 @@ pub enum ReplayError {
         found.hash, expected.hash, expected.revision
     )]
     Hash { index: RaftIndex, found: HashKv, expected: HashKv },
+    #[error(
+        "the restored data has revision {found}, but the cluster had reached {expected}, so its \
+         members had different data. If it still runs, take a full backup. To restore this state \
+         anyway, select the Raft index {index}"
+    )]
+    Revision { index: RaftIndex, found: i64, expected: i64 },
 }
 
 impl ReplayError {

@@ -349,6 +349,23 @@ fn recorded_hashes_are_compared() {
 }
 
 #[test]
+fn a_state_below_the_recorded_revision_is_restored_only_by_its_index() {
+    let original = ten_puts();
+    let segments = [original.segment(0, 10)];
+    let with = |target, recorded| {
+        let mut plan = plan(original.full_backup(0), target, &segments);
+        plan.segments[0].0.revision = recorded;
+        follow(&original, &plan, &segments, &mut |_| {}).map(|(_, progress)| progress.revision)
+    };
+
+    assert_eq!(with(Target::Latest, 11).unwrap(), 11);
+    let refusal = with(Target::Latest, 12);
+    assert!(matches!(refusal, Err(ReplayError::Revision { found: 11, expected: 12, .. })));
+    assert_eq!(with(Target::Index(RaftIndex(10)), 12).unwrap(), 11);
+    assert_eq!(with(Target::Revision(5), 12).unwrap(), 5);
+}
+
+#[test]
 fn invalid_segments_are_rejected_with_the_reason() {
     let original = ten_puts();
     let replay = |full_backup, segments: &[Segment]| {

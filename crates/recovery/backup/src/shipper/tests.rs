@@ -59,6 +59,8 @@ struct Bench {
     backend_bytes: u64,
     /// The number of committed entries that are not applied yet.
     unapplied: u64,
+    /// The revision before the first entry.
+    first_revision: i64,
 }
 
 /// The requests that object storage would bill, and the bytes of segments that they carry. Full
@@ -96,6 +98,7 @@ impl Bench {
             tick_ms: 100,
             backend_bytes: 0,
             unapplied: 0,
+            first_revision: 0,
         }
     }
 
@@ -171,7 +174,7 @@ impl Bench {
             readable: last,
             first: RaftIndex(self.first),
             applied: RaftIndex(last.0 - self.unapplied),
-            revision: (last.0 - self.unapplied) as i64,
+            revision: self.first_revision + (last.0 - self.unapplied) as i64,
             log_bytes: 0,
             backend_bytes: self.backend_bytes,
         }
@@ -293,7 +296,7 @@ impl Bench {
             Work::FullBackup { timeline, clock_ahead_ms } => {
                 let index = RaftIndex(self.log.len() as u64);
                 let term = Term(self.term);
-                let revision = index.0 as i64;
+                let revision = self.first_revision + index.0 as i64;
                 let time_ms = self.wall_ms().saturating_add_signed(-clock_ahead_ms);
                 let full_backup = FullBackup { index, term, revision, time_ms };
                 self.store(

@@ -403,3 +403,16 @@ fn a_rollback_is_found_although_both_logs_end_with_the_same_empty_entry() {
         assert_eq!(fork.problems(), ["conflict"], "after pauses of {pause_ms} ms");
     }
 }
+
+#[test]
+fn the_same_raft_log_on_other_data_gets_a_new_timeline() {
+    for (before, after, timelines) in [(0, 70, 2), (70, 0, 2), (70, 70, 1)] {
+        let mut old = Bench { first_revision: before, ..Bench::new(quick()) };
+        old.load(5000);
+        let mut next = Bench { first_revision: after, ..old.another(quick()) };
+        next.load(5000);
+
+        assert_eq!((next.catalog().timelines.len(), next.problems()), (timelines, vec![]));
+        assert_eq!(next.catalog().heads(), [next.shipper.status().timeline.unwrap()]);
+    }
+}
