@@ -88,6 +88,10 @@ impl Comparisons {
         }
 
         if self.matched.contains(&(timeline, end)) {
+            if cx.member.writes() && has_other_state(cx, timeline, end) {
+                identity.foreign.insert(timeline);
+                return Verdict::Foreign;
+            }
             return Verdict::Same;
         }
 
@@ -147,4 +151,18 @@ impl Comparisons {
             self.matched.insert((timeline, end));
         }
     }
+}
+
+/// Whether replaying the timeline cannot lead to this member's revision. A member that is
+/// restored beside its old cluster receives the same Raft log, and applies it to other data.
+fn has_other_state(cx: &Context, timeline: Timeline, end: End) -> bool {
+    let state = cx.member.state;
+    let is_too_low = end.last <= state.applied && state.revision < end.revision;
+
+    // An entry raises the revision by one at most.
+    let is_too_high = cx.listing.newest_full_backup(timeline).is_some_and(|from| {
+        let entries = state.last.max(state.committed).0.saturating_sub(from.index.0);
+        state.revision > from.revision.saturating_add_unsigned(entries)
+    });
+    is_too_low || is_too_high
 }

@@ -217,7 +217,6 @@ impl Shipper {
         let catalog = &self.cx.listing.catalog;
         let is_closed = self.identity.closed == Some(timeline)
             || self.ends_with_full_backup(timeline) && !is_on(Mutant::FullBackupTrusted)
-            || self.has_other_state(timeline, end)
             || self.identity.key == 0 && self.safeguards.precedes_encrypted(catalog, timeline);
         if !writes || !catalog.markers.contains(&key) || is_closed {
             return;
@@ -238,20 +237,6 @@ impl Shipper {
         let listing = &self.cx.listing;
         let end = listing.contents(timeline).and_then(|it| it.ends().pop());
         end.map(|it| it.last) < listing.newest_full_backup(timeline).map(|it| it.index)
-    }
-
-    /// Whether replaying the timeline cannot lead to this member's revision. A member that is
-    /// restored beside its old cluster receives the same Raft log, and applies it to other data.
-    fn has_other_state(&self, timeline: Timeline, end: &Segment) -> bool {
-        let state = self.cx.member.state;
-        let is_too_low = end.last <= state.applied && state.revision < end.revision;
-
-        // An entry raises the revision by one at most.
-        let is_too_high = self.cx.listing.newest_full_backup(timeline).is_some_and(|from| {
-            let entries = state.last.max(state.committed).0.saturating_sub(from.index.0);
-            state.revision > from.revision.saturating_add_unsigned(entries)
-        });
-        is_too_low || is_too_high
     }
 
     /// Makes the written timeline supersede an older one of the same Raft log.

@@ -405,14 +405,16 @@ fn a_rollback_is_found_although_both_logs_end_with_the_same_empty_entry() {
 }
 
 #[test]
-fn the_same_raft_log_on_other_data_gets_a_new_timeline() {
-    for (before, after, timelines) in [(0, 70, 2), (70, 0, 2), (70, 70, 1)] {
+fn the_same_raft_log_on_other_data_is_a_conflict() {
+    for (before, after) in [(0, 70), (70, 0), (70, 70)] {
         let mut old = Bench { first_revision: before, ..Bench::new(quick()) };
         old.load(5000);
-        let mut next = Bench { first_revision: after, ..old.another(quick()) };
+        let mut next = Bench { first_revision: after, leads: false, ..old.another(quick()) };
+        next.run(1000);
+        next.leads = true;
         next.load(5000);
 
-        assert_eq!((next.catalog().timelines.len(), next.problems()), (timelines, vec![]));
-        assert_eq!(next.catalog().heads(), [next.shipper.status().timeline.unwrap()]);
+        let expected = if before == after { (1, vec![]) } else { (2, vec!["conflict"]) };
+        assert_eq!((next.catalog().heads().len(), next.problems()), expected);
     }
 }
