@@ -47,11 +47,14 @@ impl Trial {
             let bytes = backup.bucket.get(&name).expect("it was just listed");
             bucket.put(name, bytes);
         }
+
+        let catalog = Catalog::read(bucket.all());
+        let latest = catalog.spans().pop().expect("the original can be restored");
         let keep = Keep { moments_ms: 0, days: 0 };
         Trial {
-            time_ms: end_ms(&Catalog::read(bucket.all())),
+            time_ms: end_ms(&catalog),
             bucket,
-            cluster: Twin::after(first_in_wal, Shipper::default()),
+            cluster: Twin::after(first_in_wal, latest.plan.end_revision(), Shipper::default()),
             settings: Settings { keep, audit_ms: 1_000, ..backup.settings.clone() },
         }
     }

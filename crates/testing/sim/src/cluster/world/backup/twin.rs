@@ -40,8 +40,10 @@ pub(in crate::cluster) struct Twin {
     shared: Entry,
     pub(super) start_us: u64,
     term: Term,
-    /// Its last entry, and also its revision.
+    /// Its last entry.
     pub(super) last: u64,
+    /// Its revision minus that index. Each of its own entries is a write.
+    revision_offset: i64,
     /// The number of entries that it has committed while it ran.
     pub(super) turns: u64,
     /// The timelines that it has started.
@@ -60,6 +62,7 @@ impl Twin {
             start_us: rng.random_range(0..10_000_000),
             term: Term(rng.random_range(1..5)),
             last: [1, 20, 5000][rng.random_range(0..3)],
+            revision_offset: 0,
             turns: 0,
             timelines: Vec::new(),
         }
@@ -67,17 +70,18 @@ impl Twin {
 
     pub(super) fn restored(settings: Settings, cluster: ClusterId) -> Twin {
         let shipper = Shipper::new(settings, cluster);
-        Twin::after(Entry { index: 1, term: 1, ..Entry::default() }, shipper)
+        Twin::after(Entry { index: 1, term: 1, ..Entry::default() }, 1, shipper)
     }
 
-    /// Returns a cluster whose Raft log continues an entry, in the next term.
-    pub(super) fn after(shared: Entry, shipper: Shipper) -> Twin {
+    /// Returns a cluster whose Raft log continues an entry and its revision, in the next term.
+    pub(super) fn after(shared: Entry, revision: i64, shipper: Shipper) -> Twin {
         let term = Term(shared.term + 1);
         Twin {
             shipper,
             start_us: 0,
             term,
             last: shared.index,
+            revision_offset: revision - shared.index as i64,
             shared,
             turns: 0,
             timelines: Vec::new(),
@@ -99,7 +103,7 @@ impl Twin {
         self.turns += 1;
         let term = self.term;
         let last = RaftIndex(self.last);
-        let revision = self.last as i64;
+        let revision = self.last as i64 + self.revision_offset;
         let state = LogState {
             time_ms,
             term,
