@@ -11,6 +11,8 @@
 
 use std::collections::BTreeMap;
 
+use mutants::{Mutant, is_on};
+
 use crate::lateness::cut_off_after_ms;
 
 /// How often a request returns before its client counts as stranded.
@@ -117,7 +119,7 @@ impl Returns {
 
         let key = Key::Request { fingerprint: call.fingerprint, deadline };
         let Some(entry) = self.entry(now_ms, key, sent_ms) else { return false };
-        let is_stranded = entry.count(sent_ms);
+        let is_stranded = entry.count(sent_ms) && !is_on(Mutant::StrandedClientRefused);
         entry.until_ms = now_ms + GAP_MS + if is_stranded { request_timeout_ms } else { 0 };
 
         // A newer call with the same contents may come from another program on the same host.

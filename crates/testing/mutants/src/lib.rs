@@ -342,6 +342,8 @@ mutants! {
         "a follower that waits for a snapshot counts as late";
     RefusedAfterProposal = "refused-after-proposal", "oxetcd", "redirection (as the simulator has it)", ExactlyOnce, Rare,
         "a member that is cut off sends a client elsewhere although it has proposed its write";
+    StrandedClientRefused = "stranded-client-refused", "oxetcd", "member_core::redirect", CutOff, Rare,
+        "a member that is cut off keeps refusing a client that has no other endpoint";
     OneAccuserDeposes = "one-accuser-deposes", "oxetcd", "member_core::lateness", SlowLeader, Rare,
         "one late follower replaces the leader";
     EtcdLeaderDeposed = "etcd-leader-deposed", "oxetcd", "member_core::lateness", SlowLeader, Rare,

@@ -4,13 +4,18 @@
 use std::collections::BTreeMap;
 
 use api::raftpb::{Message, MessageType};
-use member_core::lateness::Verdict;
+use member_core::{
+    lateness::Verdict,
+    redirect::{Attempt, Returns},
+};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{Event, World, retries::PAUSE_US};
 
 /// Among other faults, an ailment comes and goes at this interval.
 const SPELL_US: u64 = 7_000_000;
+/// How long a member lets a request wait, with the default flags.
+const REQUEST_TIMEOUT_MS: u64 = 7000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ailment {
@@ -36,6 +41,12 @@ pub(super) struct Ailments {
     is_intermittent: bool,
     pub(super) replaces_leader: bool,
     pub(super) redirects: bool,
+    /// What each member remembers of its refusals.
+    returns: BTreeMap<u64, Returns>,
+    /// The members that have refused each operation, in order.
+    pub(super) refusers: BTreeMap<usize, Vec<u64>>,
+    /// The only member that the clients know, if they do not know all.
+    pub(super) sole_endpoint: Option<u64>,
     /// Whether no leader offers fenced proposals, as if it ran etcd.
     pub(super) hides_fences: bool,
     /// When each member first counted as cut off.
@@ -117,8 +128,16 @@ impl World {
 
     /// Returns whether a member refuses an operation, which its client then repeats.
     pub(super) fn redirects(&mut self, member: u64, client: usize, operation: usize) -> bool {
-        let refuses = self.ailments.redirects && self.lateness(member).is_cut_off;
+        if !self.ailments.redirects || !self.lateness(member).is_cut_off {
+            return false;
+        }
+
+        let call =
+            Attempt { connection: client as u64, fingerprint: operation as u64, timeout_us: None };
+        let returns = self.ailments.returns.entry(member).or_default();
+        let refuses = returns.refuses_call(self.now_us / 1000, call, REQUEST_TIMEOUT_MS);
         if refuses {
+            self.ailments.refusers.entry(operation).or_default().push(member);
             self.count("calls that a cut-off member refuses");
             self.after(PAUSE_US, Event::Retry { client, operation });
         }

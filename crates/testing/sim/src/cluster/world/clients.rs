@@ -49,6 +49,10 @@ impl World {
 
     /// The members that clients use. During the faults, these include former and future members.
     pub(super) fn reachable(&self) -> Vec<u64> {
+        if let Some(member) = self.ailments.sole_endpoint {
+            return vec![member];
+        }
+
         let members = self.members();
         let avoided = self.single_fault.unwrap_or_default().avoided;
         let is_used = |id: &u64| (self.faulty || members.contains(id)) && *id != avoided;

@@ -17,6 +17,8 @@ use crate::{
 const BACKLOG: Ailment = Ailment::Backlog(600_000);
 /// The first calm period, less the tick by which an observation may be late.
 const CALM_US: u64 = 60 * SECOND_US - 200_000;
+/// The number of attempts that `guarantees.md` asks of a client with one endpoint.
+const ATTEMPTS_MIN: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Case {
@@ -147,12 +149,25 @@ impl World {
         self.pass(if cut == Cut::Leader { SECOND_US * 9 / 4 } else { SECOND_US })?;
         self.check_service(Check::CutOff)?;
         require(Check::CutOff, self.lateness(victim).is_cut_off, "the member does not refuse")?;
+        if cut == Cut::Follower {
+            self.check_sole_endpoint(victim)?;
+        }
 
         self.cut.clear();
         self.ailments.current = None;
         self.pass(SECOND_US / 4)?;
         self.ailments.cut_off_us.remove(&victim);
         require(Check::CutOff, !self.lateness(victim).is_cut_off, "the member still refuses")
+    }
+
+    /// Checks that clients which know only a member that is cut off do not use up their attempts.
+    fn check_sole_endpoint(&mut self, member: u64) -> Result<(), Failure> {
+        self.ailments.sole_endpoint = Some(member);
+        self.pass(SECOND_US)?;
+        self.ailments.sole_endpoint = None;
+
+        let waits = self.ailments.refusers.values().all(|it| it.len() < ATTEMPTS_MIN);
+        require(Check::CutOff, waits, "a client with one endpoint uses up its attempts")
     }
 
     /// Checks that the calls which begin now succeed, on whichever member they land.

@@ -47,7 +47,16 @@ impl World {
         if self.clients[client].pending != Some(operation) || self.quiet {
             return Ok(());
         }
-        let Some(&member) = self.reachable().choose(&mut self.rng) else { return Ok(()) };
+
+        // The library takes its endpoints in turn.
+        let mut members = self.reachable();
+        if members.len() > 1
+            && let Some(refusers) = self.ailments.refusers.get(&operation)
+        {
+            members.retain(|id| Some(id) != refusers.last());
+        }
+        let Some(&member) = members.choose(&mut self.rng) else { return Ok(()) };
+
         let Call::Change(request) = self.history.call(operation) else {
             return self.send_read(client, member, operation);
         };
