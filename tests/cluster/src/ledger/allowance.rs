@@ -75,6 +75,9 @@ allowances! {
     Unavailable, Requests:
         "A request may time out, lose its connection, or be refused as unavailable or as one of \
          too many. This has no period, because a busy machine causes elections too.";
+    Redirect, Requests:
+        "A member that is cut off may refuse the half of the clients that identify themselves as \
+         the Go client does. A refused write must never take effect.";
     DiskRefusal, Requests:
         "A request may fail with the error of its member's full or failing disk, while that fault \
          lasts.";

@@ -10,6 +10,8 @@ use super::{Allowance, Cause, Claim, Ledger};
 /// The error with which a joining member exits, as in etcd, if none of its peers is running. It
 /// must then be started again.
 pub(crate) const NO_PEER_REACHABLE: &str = "cannot fetch cluster info from peer urls";
+/// The error with which a member that is cut off sends a client elsewhere.
+pub(crate) const REDIRECT: &str = "there is no connection available";
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 const NO_SPACE: &str = "no space left on device";
 const IO_ERROR: &str = "input/output error";
@@ -169,6 +171,7 @@ impl Ledger {
 
         injected
             .or_else(|| refusal(*needs, status.message()))
+            .or_else(|| (status.message() == REDIRECT).then_some(Allowance::Redirect))
             .or_else(|| is_temporary(status).then_some(Allowance::Unavailable))
             .or_else(|| self.affects(Cause::Etcd, *slot, time).then_some(Allowance::EtcdError))
     }

@@ -12,7 +12,7 @@ use crate::{
     history::operations::{Consistency, Request, Step},
     ledger::{
         Allowance, Claim, Ledger,
-        errors::{Failed, Needs},
+        errors::{Failed, Needs, REDIRECT},
     },
 };
 
@@ -73,6 +73,7 @@ pub(super) fn refused_for_certain(status: &Status) -> bool {
     const BEFORE_PROPOSAL: &[&str] = &[
         "etcdserver: too many requests",
         "etcdserver: no leader",
+        REDIRECT,
         "etcdserver: not capable",
         "etcdserver: rpc not supported for learner",
         "etcdserver: request is too large",

@@ -7,7 +7,7 @@ use crate::history::operations::{
 };
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
-use tonic::Status;
+use tonic::{Status, metadata::MetadataValue};
 
 use super::{
     Shared,
@@ -89,7 +89,8 @@ impl Client {
     pub(super) async fn send(&mut self, request: Request, prev: bool) -> Option<Response> {
         let connection = self.connection();
         let invoked = self.shared.clock.now();
-        let result = call(&connection, &request, prev).await;
+        let is_go_client = self.number.is_multiple_of(2);
+        let result = call_as(is_go_client, &connection, &request, prev).await;
         let response = result.as_ref().ok().cloned();
         let shared = self.shared.clone();
         shared.record(&mut self.history, self.endpoint, self.number, invoked, request, result);
@@ -245,14 +246,36 @@ pub(crate) async fn call(
     request: &Request,
     prev: bool,
 ) -> Result<Response, Status> {
+    call_as(false, connection, request, prev).await
+}
+
+async fn call_as(
+    is_go_client: bool,
+    connection: &Connection,
+    request: &Request,
+    prev: bool,
+) -> Result<Response, Status> {
+    // A member that is cut off refuses only clients that send their version.
+    let mut head = tonic::Request::new(());
+    if is_go_client {
+        head.metadata_mut()
+            .insert("client-api-version", MetadataValue::from_static(api::version::API));
+    }
+
     let mut kv = connection.kv.clone();
     let response = match convert::message(request, prev) {
-        Message::Range(range) => convert::range_response(kv.range(range).await?.into_inner()),
-        Message::Put(put) => convert::put_response(kv.put(put).await?.into_inner(), prev),
-        Message::Delete(delete) => {
-            Ok(convert::delete_response(kv.delete_range(delete).await?.into_inner()))
+        Message::Range(range) => {
+            convert::range_response(kv.range(head.map(|()| range)).await?.into_inner())
         }
-        Message::Txn(txn) => convert::txn_response(kv.txn(txn).await?.into_inner(), prev),
+        Message::Put(put) => {
+            convert::put_response(kv.put(head.map(|()| put)).await?.into_inner(), prev)
+        }
+        Message::Delete(delete) => {
+            Ok(convert::delete_response(kv.delete_range(head.map(|()| delete)).await?.into_inner()))
+        }
+        Message::Txn(txn) => {
+            convert::txn_response(kv.txn(head.map(|()| txn)).await?.into_inner(), prev)
+        }
     };
     response.map_err(status_of)
 }
