@@ -19,6 +19,9 @@ pub enum Error {
     UnexpectedEof { file: String, position: u64 },
     #[error("wal: invalid record in file '{file}' at position: {position}: {source}")]
     InvalidRecord { file: String, position: u64, source: prost::DecodeError },
+    /// The segment before this one reads as empty, although it had entries after the snapshot.
+    #[error("wal: the entries before file '{0}' are missing, because the previous file is corrupt")]
+    EntriesMissing(String),
     #[error("unexpected block type {0}")]
     UnexpectedBlockType(i64),
     #[error("wal: file not found")]

@@ -19,8 +19,8 @@
 //!   returned, its records survive a power loss (unless syncing is turned off).
 //! - After a failed write or sync, the [`Wal`] rejects all further calls. The state of the disk is
 //!   then unknown, and a second sync may succeed without having written anything.
-//! - Corruption is never mistaken for a torn write. Only a last record that is incomplete or has an
-//!   unwritten sector is truncated, and a copy of the file is kept.
+//! - Only the last segment is truncated, and only at a record that is incomplete or has a sector of
+//!   zeros. The caller learns of every such [`TornTail`], and a copy is kept if there is space.
 //!
 //! This crate uses no clock or thread. The caller may run a [`Preparation`] on another thread. It
 //! corresponds to etcd's `server/storage/wal` and `server/etcdserver/api/snap`.
@@ -39,6 +39,7 @@ mod scrub;
 mod segment;
 pub mod snap;
 mod torn;
+mod torn_tail;
 mod wal;
 
 pub use entries::{Entries, Keep, LogOutline};
@@ -48,4 +49,5 @@ pub use prepare::{Preparation, Prepared};
 pub use recover::Recovered;
 pub use repair::Repaired;
 pub use scrub::{CorruptSegment, Scrub, Scrubbed};
-pub use wal::{Options, Stats, Wal};
+pub use torn_tail::TornTail;
+pub use wal::{LockedWal, Options, Stats, Wal};

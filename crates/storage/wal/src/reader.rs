@@ -8,7 +8,7 @@
 //! whose checksum matches is complete.
 
 use api::walpb::Record;
-use prost::Message;
+use prost::{Message, encoding::decode_varint};
 
 use crate::{
     Error,
@@ -20,6 +20,9 @@ use crate::{
 
 /// The smallest record, which has a type and a one-byte checksum.
 const RECORD_BYTES_MIN: u64 = 4;
+
+/// The most bytes that a record's type and checksum take.
+const TYPE_AND_CRC_BYTES_MAX: u64 = 8;
 
 /// The minimum size of a read from the file.
 const WINDOW_BYTES: usize = thresholds::WAL_READ_BYTES;
@@ -42,7 +45,7 @@ pub(crate) struct Reader<'a> {
 pub(crate) struct Position {
     pub(crate) segment: segment::Name,
     pub(crate) offset: u64,
-    crc: u32,
+    pub(crate) crc: u32,
 }
 
 impl Position {
@@ -129,6 +132,38 @@ impl<'a> Reader<'a> {
             self.length = None;
             self.window = Window::default();
         }
+    }
+
+    /// Works like [`Reader::next`], but a torn record in the last segment also ends the WAL.
+    pub(crate) fn next_until_torn(&mut self) -> Result<Option<(Kind, Record)>, Error> {
+        match self.next() {
+            Err(Error::UnexpectedEof { .. }) if self.segments.len() == 1 => Ok(None),
+            read => read,
+        }
+    }
+
+    /// Moves past the next frame before `end` that has a plausible header, and adopts its checksum,
+    /// with which the following records can be verified. Returns false if there is none.
+    pub(crate) fn skip_unreadable(&mut self, end: u64) -> Result<bool, Error> {
+        const HEADER_BYTES: u64 = FRAME_BYTES + TYPE_AND_CRC_BYTES_MAX;
+        while self.offset + HEADER_BYTES <= end {
+            let header = self.window.bytes(&self.segments[0], self.offset, HEADER_BYTES, end)?;
+            let (word, start) = header.split_first_chunk().expect("a header has a length word");
+            let word = u64::from_le_bytes(*word);
+            let (size, padding) = parse_length_word(word);
+            self.offset += FRAME_BYTES;
+
+            if begins_record(start)
+                && is_canonical(word)
+                && size <= end - self.offset
+                && let Ok(crc) = decode_varint(&mut &start[3..])
+            {
+                self.crc = crc as u32;
+                self.offset += size + padding;
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn next_in_segment(&mut self) -> Result<Option<(Kind, Record)>, Error> {
@@ -224,7 +259,7 @@ impl<'a> Reader<'a> {
 
         // Checks that a record starts here, so that unwritten space is not read once per candidate.
         let start = self.window.bytes(&self.segments[0], body, RECORD_BYTES_MIN, length)?;
-        if !(start[0] == 1 << 3 && Kind::new(i64::from(start[1])).is_some() && start[2] == 2 << 3) {
+        if !begins_record(start) {
             return Ok(None);
         }
 
@@ -290,6 +325,11 @@ impl Window {
         let from = (at - self.start) as usize;
         Ok(&self.bytes[from..from + count as usize])
     }
+}
+
+/// Whether these bytes begin with a record's type and the tag of its checksum.
+fn begins_record(start: &[u8]) -> bool {
+    start[0] == 1 << 3 && Kind::new(i64::from(start[1])).is_some() && start[2] == 2 << 3
 }
 
 /// Whether a length word has the padding that its size requires. WALs of etcd 2 have no padding.

@@ -79,7 +79,9 @@ impl<'a> Collector<'a> {
         // succeeded. So each run of entries shows that the previous run is on the disk.
         let mut entries_end = None;
         let mut is_in_run = false;
-        while let Some((kind, record)) = reader.next()? {
+        let mut first_segment = None;
+        while let Some((kind, record)) = reader.next_until_torn()? {
+            first_segment.get_or_insert_with(|| reader.record_end().segment);
             if kind == Kind::Entry {
                 let previous = entries_end.replace(reader.record_end());
                 if !is_in_run {
@@ -90,7 +92,15 @@ impl<'a> Collector<'a> {
             self.take(kind, record, reader)?;
         }
         self.flipped = reader.take_flipped();
-        Ok(())
+
+        // If the first segment begins with zeros, no checksum links it to the next. Without a later
+        // entry, only the name of that one shows the gap.
+        match first_segment.filter(|_| self.outline.count() == 0) {
+            Some(name) if name.first_index.saturating_sub(1) > self.at.index => {
+                Err(Error::EntriesMissing(name.to_string()))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn take(&mut self, kind: Kind, record: Record, reader: &Reader<'_>) -> Result<(), Error> {
@@ -107,6 +117,8 @@ impl<'a> Collector<'a> {
             Kind::Entry => {
                 self.entry(Entry::decode(record.data).map_err(invalid)?, reader.record_end())?;
             }
+            // One flipped bit in its type turns the metadata into a snapshot at the member's ID.
+            Kind::Snapshot if self.metadata.as_ref() == Some(&record.data) => {}
             Kind::Snapshot => self.snapshot(&Snapshot::decode(record.data).map_err(invalid)?)?,
         }
         Ok(())
@@ -208,8 +220,8 @@ impl Wal {
         Wal::read_keeping(fs, dir, at, Keep::ALL)
     }
 
-    /// Reads a WAL from one of its snapshots without locking or changing it. A torn last record is
-    /// ignored.
+    /// Reads a WAL from one of its snapshots without locking or changing it. It ignores a
+    /// [`Wal::torn_tail`].
     pub fn read_keeping(
         fs: &dyn Fs,
         dir: &Path,
@@ -219,10 +231,7 @@ impl Wal {
         let names = segment::select(fs, dir, at.index)?;
         let segments = segment::open_for_read(fs, dir, &names)?;
         let mut collector = Collector::new(at, keep);
-        match collector.read(&mut Reader::new(&segments)) {
-            Ok(()) | Err(Error::UnexpectedEof { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        collector.read(&mut Reader::new(&segments))?;
         collector.look_back(fs, dir)?;
         Ok(collector.finish()?.0)
     }
@@ -258,10 +267,8 @@ impl Wal {
                 other => break other?,
             }
         };
-        let (mut snapshots, commit) = match snapshots(&segments) {
-            (snapshots, commit, Ok(()) | Err(Error::UnexpectedEof { .. })) => (snapshots, commit),
-            (_, _, Err(error)) => return Err(error),
-        };
+        let (mut snapshots, commit, end) = snapshots(&segments);
+        end?;
         let commit = commit.unwrap_or(0);
         snapshots.retain(|snapshot| snapshot.index <= commit);
         Ok(snapshots)
@@ -273,14 +280,13 @@ impl Wal {
     pub fn newest_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
         let names = segment::list(fs, dir)?;
         let mut commit = None;
-        for (at, name) in names.iter().enumerate().rev() {
+        for name in names.iter().rev() {
             let Ok(segment) = segment::open_for_read(fs, dir, std::slice::from_ref(name)) else {
                 break;
             };
             let (mut snapshots, last_commit, end) = snapshots(&segment);
-            let is_last = at + 1 == names.len();
-            let torn = matches!(end, Err(Error::UnexpectedEof { .. }));
-            if end.is_err() && !(is_last && torn) {
+            // A segment that ends early is noticed when the WAL is read from the snapshot.
+            if end.is_err() {
                 break;
             }
             commit = commit.or(last_commit);
@@ -320,7 +326,7 @@ pub(crate) fn snapshots(segments: &[Segment]) -> (Vec<Snapshot>, Option<u64>, Re
     let mut snapshots = Vec::new();
     let mut commit = None;
     let end = loop {
-        let decoded = match reader.next() {
+        let decoded = match reader.next_until_torn() {
             Ok(None) => break Ok(()),
             Err(error) => break Err(error),
             Ok(Some((Kind::Snapshot, record))) => {

@@ -1,65 +1,156 @@
-//! Truncates a torn last record, and corrects flipped bits in length words.
+//! Cuts off a torn tail after copying it, and corrects flipped bits in length words.
 //!
-//! A crash during a save leaves only some of its sectors on disk. Those records were never
-//! acknowledged, so the WAL can be truncated after its last valid record.
+//! The first copy of a segment has etcd's name, `SEGMENT.broken`. Later ones are called
+//! `SEGMENT.1.broken` and so on.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io::{self, ErrorKind},
+    ops::Range,
+    path::{Path, PathBuf},
+};
 
 use vfs::{File, Fs, OpenMode};
 
 use crate::{
-    Error,
+    Error, Options, TornTail,
     error::{Attempt, is_full},
-    reader::{FlippedBit, Reader},
-    segment::{self, Segment},
+    reader::FlippedBit,
+    segment::{Name, Segment},
 };
+
+/// The number of copies that a WAL directory keeps.
+pub(crate) const COPIES_MAX: usize = 5;
+
+/// The name of a copy until it is complete.
+const UNFINISHED: &str = "broken.tmp";
+
+/// The size of a read while copying or comparing.
+const PART_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repaired {
-    /// The segment that was truncated.
-    pub file: PathBuf,
+    /// The part that was cut off.
+    pub tail: TornTail,
     /// A copy of the segment from before the repair, or the error if the disk had no space for it.
+    /// If space was scarce, the copy has zeros in place of the records that the segment keeps.
     pub broken: Result<PathBuf, String>,
-    /// The segment's new length.
-    pub length: u64,
-    pub length_before: u64,
 }
 
-/// Repairs the last segment. Returns `None` if it is not torn.
-pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error> {
-    let name = *segment::list(fs, dir)?.last().expect("a list of segments is not empty");
-    let path = dir.join(name.to_string());
-    let file = segment::open_locked(fs, &path, OpenMode::Write)?;
-    let segments = [Segment { name, file }];
-
-    let mut reader = Reader::new(&segments);
-    loop {
-        match reader.next() {
-            Ok(Some(_)) => {}
-            Ok(None) => return Ok(None),
-            Err(Error::UnexpectedEof { .. }) => break,
-            Err(error) => return Err(error),
-        }
-    }
-    let length = reader.offset;
-    let [Segment { file, .. }] = segments;
-
-    let broken = dir.join(format!("{name}.broken"));
-    let length_before = file.len().attempt("measure", &path)?;
-    let broken = match copy(fs, &*file, length_before, &broken) {
-        // The copy is only for diagnosis, so the member starts without it.
-        Err(Error::Io { source, .. }) if is_full(&source) => {
-            let _may_not_exist = fs.remove(&broken);
-            Err(source.to_string())
-        }
-        copied => Ok(copied.map(|()| broken)?),
+/// Durably truncates the last segment, so that new records cannot run into its torn tail.
+pub(crate) fn cut_off(
+    fs: &dyn Fs,
+    dir: &Path,
+    last: &Segment,
+    tail: TornTail,
+    options: &Options,
+) -> Result<Repaired, Error> {
+    // A full disk must not keep a member down after a power loss. Acknowledged writes are worth
+    // waiting for space.
+    let needs_copy = tail.was_synced && options.sync && tail.end > tail.start;
+    let broken = match keep_copy(fs, dir, last, &tail) {
+        Err(error) if is_full(&error) && !needs_copy => Err(error.to_string()),
+        kept => Ok(kept.attempt("keep a copy of", &tail.file)?),
     };
 
     // The copy is durable before the original loses anything.
     fs.sync_dir(dir).attempt("sync", dir)?;
-    file.truncate(length).attempt("truncate", &path)?;
-    file.sync_all().attempt("sync", &path)?;
-    Ok(Some(Repaired { file: path, broken, length, length_before }))
+    last.file.truncate(tail.start).attempt("truncate", &tail.file)?;
+    last.file.sync_all().attempt("sync", &tail.file)?;
+    Ok(Repaired { tail, broken })
+}
+
+/// Copies the last segment under a new name, and removes the oldest copies beyond [`COPIES_MAX`].
+fn keep_copy(fs: &dyn Fs, dir: &Path, last: &Segment, tail: &TornTail) -> io::Result<PathBuf> {
+    let mut copies = Vec::from_iter(fs.list(dir)?.iter().filter_map(|name| CopyName::parse(name)));
+    copies.sort_unstable();
+    let previous = copies.iter().rfind(|copy| copy.segment == last.name);
+    // A start that keeps failing after this step must not displace the other copies.
+    if let Some(path) = previous.map(|copy| copy.path(dir))
+        && has_tail(fs, &path, &*last.file, tail).unwrap_or(false)
+    {
+        return Ok(path);
+    }
+
+    let number = previous.map_or(0, |copy| copy.number.saturating_add(1));
+    let path = CopyName { segment: last.name, number }.path(dir);
+    let unfinished = dir.join(UNFINISHED);
+    write_copy(fs, &unfinished, &*last.file, tail)
+        .and_then(|()| fs.rename(&unfinished, &path))
+        .inspect_err(|_| drop(fs.remove(&unfinished)))?;
+
+    for old in copies.iter().rev().skip(COPIES_MAX - 1) {
+        let _retried_by_the_next_repair = fs.remove(&old.path(dir));
+    }
+    Ok(path)
+}
+
+/// Writes and syncs a copy of the whole segment if that takes at most half of the free space, which
+/// the member needs to run. Otherwise it writes only the tail, at the same offset.
+fn write_copy(fs: &dyn Fs, path: &Path, from: &dyn File, tail: &TornTail) -> io::Result<()> {
+    let to = fs.open(path, OpenMode::Truncate)?;
+    let whole = || {
+        to.preallocate(2 * tail.end.max(1))?;
+        to.truncate(tail.end)?;
+        to.truncate(from.len()?)?;
+        copy_durably(from, &*to, 0..tail.end)
+    };
+    match whole() {
+        Err(error) if is_full(&error) || error.kind() == ErrorKind::FileTooLarge => {
+            to.truncate(0)?;
+            copy_durably(from, &*to, tail.start..tail.end)
+        }
+        written => written,
+    }
+}
+
+fn copy_durably(from: &dyn File, to: &dyn File, range: Range<u64>) -> io::Result<()> {
+    for at in range.clone().step_by(PART_BYTES) {
+        to.write_at(&read_part(from, at, range.end)?, at)?;
+    }
+    to.sync_all()
+}
+
+/// Returns whether the copy at `path` already has the tail of `segment`.
+fn has_tail(fs: &dyn Fs, path: &Path, segment: &dyn File, tail: &TornTail) -> io::Result<bool> {
+    let copy = fs.open(path, OpenMode::Read)?;
+    for at in (tail.start..tail.end).step_by(PART_BYTES) {
+        if read_part(&*copy, at, tail.end)? != read_part(segment, at, tail.end)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn read_part(file: &dyn File, at: u64, end: u64) -> io::Result<Vec<u8>> {
+    let mut part = vec![0; (end - at).min(PART_BYTES as u64) as usize];
+    let read = file.read_full_at(&mut part, at)?;
+    part.truncate(read);
+    Ok(part)
+}
+
+/// The name of a copy. Older copies sort first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CopyName {
+    segment: Name,
+    number: u64,
+}
+
+impl CopyName {
+    fn parse(name: &str) -> Option<CopyName> {
+        let stem = name.strip_suffix(".broken")?;
+        if let Some(segment) = Name::parse(stem) {
+            return Some(CopyName { segment, number: 0 });
+        }
+        let (segment, number) = stem.rsplit_once('.')?;
+        Some(CopyName { segment: Name::parse(segment)?, number: number.parse().ok()? })
+    }
+
+    fn path(&self, dir: &Path) -> PathBuf {
+        dir.join(match self.number {
+            0 => format!("{}.broken", self.segment),
+            number => format!("{}.{number}.broken", self.segment),
+        })
+    }
 }
 
 /// Durably writes the corrected length words. A word lies within one sector, so each write is
@@ -77,20 +168,4 @@ pub(crate) fn correct_length_words(
         segment.file.sync_data().attempt("sync", &path)?;
     }
     Ok(())
-}
-
-/// Copies an open file to a new one, durably.
-fn copy(fs: &dyn Fs, from: &dyn File, length: u64, to: &Path) -> Result<(), Error> {
-    let copy = fs.open(to, OpenMode::Truncate).attempt("create", to)?;
-    let mut part = vec![0; 1 << 20];
-    let mut at = 0;
-    while at < length {
-        let read = from.read_at(&mut part, at).attempt("read for a copy to", to)?;
-        if read == 0 {
-            break;
-        }
-        copy.write_at(&part[..read], at).attempt("write", to)?;
-        at += read as u64;
-    }
-    copy.sync_all().attempt("sync", to)
 }

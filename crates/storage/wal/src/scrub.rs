@@ -79,7 +79,7 @@ impl Scrub {
                 }
                 (Err(error @ Error::Io { .. }), _) => return Err(error),
                 (Ok(Some(_)), _) if !is_flipped => {}
-                (Ok(None), Some(following)) => {
+                (Ok(None), Some(following)) if reader.offset > 0 => {
                     self.next = Some(Position::start_of(*following, reader.crc));
                     return Ok(Scrubbed::Unfinished);
                 }

@@ -1,9 +1,10 @@
-//! Opens, appends to and purges a WAL. `create.rs` creates it, and `tail.rs` writes to its last
-//! segment.
+//! Appends to and purges a WAL. `create.rs` creates it, `open.rs` opens it, and `tail.rs` writes to
+//! its last segment.
 
 mod blocks;
 mod create;
 mod invariants;
+mod open;
 mod tail;
 
 use std::{
@@ -21,15 +22,14 @@ use mutants::{Mutant, is_on};
 use vfs::{File, Fs, OpenMode};
 
 use crate::{
-    Error, Keep, Recovered,
+    Error,
     error::Attempt,
     prepare::{Preparation, Prepared},
-    reader::Reader,
     record::Encoder,
-    recover::Collector,
-    repair,
     segment::{self, Segment},
 };
+
+pub use open::LockedWal;
 
 /// Records that need no sync are buffered until they reach this size.
 const UNSYNCED_BYTES_MAX: usize = thresholds::WAL_UNSYNCED_BYTES_MAX;
@@ -107,96 +107,6 @@ impl Wal {
             Err(Error::FileNotFound) => Ok(false),
             Err(error) => Err(error),
         }
-    }
-
-    /// Calls [`Wal::open_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be
-    /// small.
-    pub fn open(
-        fs: Arc<dyn Fs>,
-        dir: &Path,
-        at: &walpb::Snapshot,
-        options: Options,
-    ) -> Result<(Wal, Recovered), Error> {
-        Wal::open_keeping(fs, dir, at, options, Keep::ALL)
-    }
-
-    /// Opens a WAL at one of its snapshots and reads the records after it. If the last record is
-    /// torn, it is truncated and the WAL is opened once more.
-    pub fn open_keeping(
-        fs: Arc<dyn Fs>,
-        dir: &Path,
-        at: &walpb::Snapshot,
-        options: Options,
-        keep: Keep,
-    ) -> Result<(Wal, Recovered), Error> {
-        let once = || Wal::open_whole(Arc::clone(&fs), dir, at, options.clone(), keep);
-        // An attempt that finds the disk full releases the reserved space.
-        let open =
-            || once().or_else(|error| if error.is_disk_full() { once() } else { Err(error) });
-        match open() {
-            Err(torn @ Error::UnexpectedEof { .. }) => {
-                let Some(repaired) = repair::repair(&*fs, dir)? else { return Err(torn) };
-                let (wal, mut recovered) = open()?;
-                recovered.repaired = Some(repaired);
-                Ok((wal, recovered))
-            }
-            other => other,
-        }
-    }
-
-    /// Opens a WAL whose last record is complete.
-    fn open_whole(
-        fs: Arc<dyn Fs>,
-        dir: &Path,
-        at: &walpb::Snapshot,
-        options: Options,
-        keep: Keep,
-    ) -> Result<(Wal, Recovered), Error> {
-        let names = segment::select(&*fs, dir, at.index)?;
-        let segments = segment::open_for_write(&*fs, dir, &names)?;
-        let mut collector = Collector::new(at, keep);
-        let mut reader = Reader::new(&segments);
-        collector.read(&mut reader)?;
-        let looked_back = collector.look_back(&*fs, dir)?;
-
-        let crc = reader.crc;
-        let offset = reader.offset;
-        let last_index = collector.last_index;
-        let synced = collector.synced.take().filter(|at| Some(&at.segment) == names.last());
-        repair::correct_length_words(&segments, dir, &collector.flipped)?;
-        let (recovered, metadata) = collector.finish()?;
-
-        let mut wal = Wal::new(fs, dir, options, metadata, segments);
-        wal.encoder.crc = crc;
-        wal.offset = offset;
-        wal.last_index = last_index;
-        wal.hard_state = recovered.hard_state;
-
-        // Repeating the snapshot record allows the older segments to be purged.
-        let resumed = wal.resume(synced.map_or(0, |at| at.offset), looked_back.then_some(at));
-        if resumed.as_ref().is_err_and(Error::is_disk_full) {
-            wal.release_reserved();
-        }
-        resumed.map(|()| (wal, recovered))
-    }
-
-    /// Prepares the last segment, which is durable up to `synced`, for appending.
-    fn resume(&mut self, synced: u64, repeated: Option<&walpb::Snapshot>) -> Result<(), Error> {
-        self.make_durable(synced)?;
-        self.clear_tail()?;
-        self.begin_zeroing_ahead();
-        if self.offset == 0 {
-            // The header of a new segment was lost, which can happen only without syncs.
-            self.write_header();
-        }
-        if let Some(snapshot) = repeated {
-            self.encoder.snapshot(snapshot);
-        }
-        if !self.encoder.buffer.is_empty() {
-            self.flush()?;
-            self.sync_tail()?;
-        }
-        Ok(())
     }
 
     fn new(

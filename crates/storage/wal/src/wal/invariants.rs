@@ -14,6 +14,7 @@ use crate::{
     reader::{Position, Reader},
     record::Kind,
     segment::{self, Segment},
+    torn_tail::nonzero_end,
 };
 
 /// The state after the records that have been read.
@@ -100,7 +101,10 @@ impl Wal {
             self.offset,
             written
         );
-        ensure!(self.nonzero_end(self.file().len()?)? == 0, "only zeros follow the last record");
+        ensure!(
+            nonzero_end(self.file(), self.offset)? == self.offset,
+            "only zeros follow the last record"
+        );
         ensure!(
             self.last_index == written.last_index,
             "every entry is written",

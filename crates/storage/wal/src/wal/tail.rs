@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Wal {
-    fn tail(&self) -> &Segment {
+    pub(super) fn tail(&self) -> &Segment {
         self.segments.last().expect("a log has a segment")
     }
 
@@ -198,18 +198,10 @@ impl Wal {
         self.fs.sync_dir(parent).attempt("sync", parent)
     }
 
-    /// Zeroes everything after the last record, and reserves the space of a whole segment.
-    ///
-    /// A crash can leave sectors of an unfinished write after the last record. New records could
-    /// run into them, so they are durably zeroed first.
-    pub(super) fn clear_tail(&mut self) -> Result<(), Error> {
+    /// Reserves the space of a whole segment.
+    pub(super) fn reserve_tail(&mut self) -> Result<(), Error> {
         let path = self.tail_path();
         let length = self.file().len().attempt("measure", &path)?;
-        let dirty_end = self.nonzero_end(length).attempt("read", &path)?;
-        if dirty_end > self.offset {
-            self.file().zero(self.offset, dirty_end).attempt("zero", &path)?;
-            self.sync_tail()?;
-        }
         if length < self.options.segment_bytes {
             match self.file().preallocate(self.options.segment_bytes) {
                 // On a full disk the segment grows as it is written. Any part that was reserved is
@@ -221,24 +213,5 @@ impl Wal {
             }
         }
         Ok(())
-    }
-
-    /// Returns the end of the last nonzero block after the records, or 0 if there is none.
-    pub(super) fn nonzero_end(&self, length: u64) -> io::Result<u64> {
-        let mut part = vec![0; length.saturating_sub(self.offset).min(256 << 10) as usize];
-        let zeros = vec![0; part.len()];
-        let mut at = self.offset;
-        let mut end = 0;
-        while at < length {
-            let read = self.file().read_at(&mut part, at)?;
-            if read == 0 {
-                break;
-            }
-            at += read as u64;
-            if part[..read] != zeros[..read] {
-                end = at;
-            }
-        }
-        Ok(end)
     }
 }

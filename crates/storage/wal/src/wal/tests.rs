@@ -9,13 +9,17 @@ mod golden;
 mod invariants;
 mod log;
 mod scrub;
+mod sweep;
 mod torn;
+mod torn_tail;
 
 use api::{raftpb::ConfState, walpb::Metadata};
 use vfs::mem::MemFs;
 
 use super::*;
 use crate::{
+    Keep, Recovered,
+    reader::Reader,
     record::{self, Kind},
     segment::Name,
 };
@@ -64,4 +68,26 @@ fn open(fs: &MemFs, at: &walpb::Snapshot) -> Result<(Wal, Recovered), Error> {
 
 fn names(fs: &MemFs) -> Vec<String> {
     fs.list(dir()).unwrap()
+}
+
+/// Returns the name and the contents of each file in the WAL directory.
+fn files(fs: &MemFs) -> Vec<(String, Vec<u8>)> {
+    let read = |name: String| (name.clone(), fs.read(&dir().join(name)).unwrap());
+    names(fs).into_iter().map(read).collect()
+}
+
+/// Returns the offset and the length word of each record in a segment.
+fn words(bytes: &[u8]) -> Vec<(usize, u64)> {
+    let mut found = Vec::new();
+    let mut at = 0;
+    while let Some(word) = bytes.get(at..at + 8) {
+        let word = u64::from_le_bytes(word.try_into().unwrap());
+        if word == 0 {
+            break;
+        }
+        found.push((at, word));
+        let (size, padding) = crate::record::parse_length_word(word);
+        at += 8 + (size + padding) as usize;
+    }
+    found
 }

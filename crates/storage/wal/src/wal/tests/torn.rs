@@ -69,7 +69,7 @@ fn check(fs: &MemFs, path: &Path, bytes: &[u8], wanted: &Verdict, start: usize) 
             assert_eq!(recovered.entries.len(), entries);
             assert_eq!(recovered.repaired.is_some(), *wanted == Verdict::Torn);
             if let Some(repaired) = recovered.repaired {
-                assert_eq!((repaired.length, &*repaired.file), (start as u64, path));
+                assert_eq!((repaired.tail.start, &*repaired.tail.file), (start as u64, path));
                 assert_eq!(fs.read(&repaired.broken.unwrap()).unwrap(), bytes);
             }
             wal.save(None, &[entry(entries as u64 + 1, 2, 100)]).unwrap();
@@ -157,6 +157,9 @@ fn a_lost_sector_of_a_full_segment_is_corruption() {
     let error = open(&fs, &snapshot(0, 0)).map(drop).unwrap_err();
     assert!(matches!(error, Error::UnexpectedEof { .. }), "{error}");
     assert!(names(&fs).iter().all(|name| !name.ends_with(".broken")));
+    let read = Wal::read_only(&fs, dir(), &snapshot(0, 0));
+    assert!(matches!(read, Err(Error::UnexpectedEof { .. })));
+    assert!(matches!(Wal::valid_snapshots(&fs, dir()), Err(Error::UnexpectedEof { .. })));
 }
 
 /// Sectors of an unfinished save can follow a hole. They must not be read once new records fill it.
@@ -167,7 +170,8 @@ fn sectors_after_a_hole_are_cleared() {
     bytes[start..1024].fill(0);
     fs.open(&path, OpenMode::Truncate).unwrap().write_at(&bytes, 0).unwrap();
     let (mut wal, recovered) = open(&fs, &snapshot(0, 0)).unwrap();
-    assert_eq!((recovered.entries.len(), recovered.repaired), (1, None));
+    assert_eq!(recovered.entries.len(), 1);
+    assert_eq!(fs.read(&recovered.repaired.unwrap().broken.unwrap()).unwrap(), bytes);
     // They are durably zeroed.
     for seed in 0..20 {
         let bytes = fs.crash_clone(seed).read(&path).unwrap();
@@ -206,22 +210,6 @@ fn the_owner_of_a_corrupt_wal_can_be_read() {
         flip(path, 36);
     }
     assert!(Wal::owner(&fs, dir()).is_err());
-}
-
-/// Returns the offset and the length word of each record in a segment.
-fn words(bytes: &[u8]) -> Vec<(usize, u64)> {
-    let mut found = Vec::new();
-    let mut at = 0;
-    while let Some(word) = bytes.get(at..at + 8) {
-        let word = u64::from_le_bytes(word.try_into().unwrap());
-        if word == 0 {
-            break;
-        }
-        found.push((at, word));
-        let (size, padding) = crate::record::parse_length_word(word);
-        at += 8 + (size + padding) as usize;
-    }
-    found
 }
 
 /// Length words have no checksum. A flipped bit must not drop records, even if it makes the word
@@ -265,7 +253,7 @@ fn any_flipped_bit_of_a_length_word_is_corrected() {
 }
 
 /// If only the length word is zeroed, the record is recovered if that is a single flipped bit, and
-/// is otherwise absent.
+/// is otherwise torn.
 #[test]
 fn a_record_without_its_length_word() {
     for size in 0..40 {
@@ -273,7 +261,7 @@ fn a_record_without_its_length_word() {
         let word = u64::from_le_bytes(whole[start..start + 8].try_into().unwrap());
         let mut bytes = whole.clone();
         bytes[start..start + 8].fill(0);
-        let wanted = if word.is_power_of_two() { Verdict::Whole } else { Verdict::Absent };
+        let wanted = if word.is_power_of_two() { Verdict::Whole } else { Verdict::Torn };
         check(&fs, &path, &bytes, &wanted, start);
     }
 }
@@ -281,12 +269,13 @@ fn a_record_without_its_length_word() {
 #[test]
 fn only_a_full_disk_lets_a_repair_do_without_its_copy() {
     for code in [libc::ENOSPC, libc::EDQUOT, libc::EIO] {
-        // The segment is opened twice before its copy is created.
-        for (operation, nth) in [(Operation::Open, 3), (Operation::Write, 1), (Operation::Sync, 1)]
+        // The segment is opened before its copy is created.
+        for (operation, nth) in [(Operation::Open, 2), (Operation::Write, 1), (Operation::Sync, 1)]
         {
             let (disk, path, _, start) = log(100, 1000);
             disk.open(&path, OpenMode::Write).unwrap().truncate(start as u64 + 100).unwrap();
             let fs = FaultFs::new(Arc::new(disk.clone()));
+            fs.fail(Operation::Preallocate, 1, Fault::Error(libc::ENOSPC));
             fs.fail(operation, nth, Fault::Error(code));
             let opened = Wal::open(Arc::new(fs), dir(), &snapshot(0, 0), options(4096));
             if code == libc::EIO {
