@@ -21,3 +21,4 @@ mod server_log;
 mod sh;
 mod systemd;
 mod tls;
+mod wal_damage;

@@ -99,9 +99,11 @@ pub fn export(
     let start = newest_snapshot(fs, &files.wal_dir)?.unwrap_or_default();
     // The WAL's locks keep both programs from starting until the export has finished.
     let options = files.wal_options.clone();
-    let (mut wal, read) =
-        Wal::open_keeping(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
+    let (locked, read) = Wal::lock(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
     let log = Log::of(fs, &files.wal_dir, &read);
+    // The WAL is repaired only if it continues the backend, and is durable before it is applied.
+    tail::check(&*backend, &log)?;
+    let (mut wal, _) = locked.open()?;
 
     let [store, aside] = [STORE_NAME, EXPORTED_NAME].map(|name| files.snap_dir.join(name));
     let has_backend = fs.exists(&store).map_err(failed("stat", &store))?;

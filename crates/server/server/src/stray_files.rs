@@ -44,7 +44,7 @@ pub(crate) fn warn(settings: &Settings) {
     }
 
     for name in names(&settings.wal_dir) {
-        if !name.ends_with(".wal") && !name.ends_with(".tmp") {
+        if ![".wal", ".tmp", ".broken"].iter().any(|end| name.ends_with(end)) {
             tracing::warn!(path = name, "ignored file in WAL directory");
         }
     }

@@ -78,6 +78,7 @@ fn backup(config: &Backup, report: &mut dyn FnMut(&str)) -> Result<(), Failure> 
     let wal = config.backup_wal_dir.clone().unwrap_or_else(|| within(&config.backup_dir, "wal"));
     make_empty_dir(&snap)?;
 
+    crate::open::warn_of_torn_tail(&source_wal);
     let snapshot = newest_snapshot(&source_snap)?;
     let at = snapshot.as_ref().map_or_else(walpb::Snapshot::default, record);
     let log = Wal::read_keeping(&OsFs, &source_wal, &at, Keep::NONE).map_err(|error| {

@@ -8,8 +8,8 @@
 //! - that the backend's applied index is within the WAL, and has the same term there
 //! - the structure of a database in etcd's format, if a start or a swap to etcd would load it
 //!
-//! Nothing is repaired. A torn write at the end of the WAL is not a fault, because the next start
-//! truncates it.
+//! Nothing is repaired. A torn write at the end of the WAL is reported, but is a fault only if
+//! later writes show that it had been synced.
 
 use std::{fmt::Write as _, path::Path};
 
@@ -215,7 +215,37 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<Log<'static>> {
         "WAL: snapshot at index {first}, followed by {count} entries up to index {last}; term \
          {term}, vote {vote:x}, commit {commit}"
     ));
+    if let Err(error) = tolerated_damage(wal_dir, &log, findings) {
+        findings.fault(&format!("WAL: {error}"));
+    }
     Some(Log::of(&OsFs, wal_dir, &log))
+}
+
+/// Reports the damage with which a WAL can still be read.
+fn tolerated_damage(
+    wal_dir: &Path,
+    log: &wal::Recovered,
+    findings: &mut Findings,
+) -> Result<(), wal::Error> {
+    match Wal::torn_tail(&OsFs, wal_dir)? {
+        Some(torn) if torn.was_synced => {
+            findings.fault(&format!("WAL: {torn}"));
+            findings.is_wal_lost = true;
+        }
+        Some(torn) => findings.note(&format!("WAL: {torn}")),
+        None => {}
+    }
+
+    for (segment, position) in &log.flipped {
+        findings.note(&format!(
+            "WAL: the next start corrects a flipped bit in {} at position {position}; check the disk",
+            segment.display()
+        ));
+    }
+    if let Some(segment) = Wal::last_corrupt_segment(&OsFs, wal_dir)? {
+        findings.note(&format!("WAL: the obsolete segment {segment} is corrupt; check the disk"));
+    }
+    Ok(())
 }
 
 /// Verifies all segments. Returns the index of the newest snapshot, and what follows it.

@@ -44,6 +44,7 @@ fn hash_with_tail(
     backend: Arc<LmdbBackend>,
     revision: i64,
 ) -> Result<HashKv, Failure> {
+    open::warn_of_torn_tail(dir.wal());
     let log = Log::read(&OsFs, dir.wal()).map_err(tail::Error::from);
     match log.and_then(|log| tail::load(backend.clone(), &log)) {
         Ok((state, tail)) => {

@@ -145,6 +145,7 @@ fn ask_for_fence(dir: &DataDir, own: &MemberReport, peers: &PeerQuery) -> Option
 /// Lists every write of an outdated member, because nothing records where its history has left
 /// that of its cluster.
 fn list_all(dir: &DataDir, own: &MemberReport, as_json: bool) -> Result<String> {
+    crate::open::warn_of_torn_tail(dir.wal());
     let log = Log::read(&OsFs, dir.wal());
     let mut writes = Vec::new();
     let has_all = |log: &Log| log.first == RaftIndex(0) && log.last.index >= own.applied;

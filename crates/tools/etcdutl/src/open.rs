@@ -84,6 +84,14 @@ fn has_all_writes(path: &Path) -> bool {
     Log::read(&OsFs, dir.wal()).is_ok_and(|log| log.last.index == index)
 }
 
+/// Warns if the WAL has an unreadable end, which the command leaves out. The command reports any
+/// other error when it reads the WAL.
+pub(crate) fn warn_of_torn_tail(wal_dir: &Path) {
+    if let Ok(Some(torn)) = wal::Wal::torn_tail(&OsFs, wal_dir) {
+        eprintln!("Warning: {torn}.");
+    }
+}
+
 /// Returns advice on how to supply a WAL that was not found, or an empty string for any other
 /// error.
 pub(crate) fn missing_wal_advice(dir: &DataDir, error: &tail::Error) -> String {

@@ -93,9 +93,10 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let start = records.into_iter().max_by_key(|record| record.index);
     let start = start.ok_or(wal::Error::SnapshotNotFound).map_err(corrupt)?;
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
-    // The open WAL keeps the member from starting until the end.
-    let opened = Wal::open_keeping(Arc::new(OsFs), dir.wal(), &start, options, Keep::NONE);
-    let (mut wal, log) = opened.map_err(corrupt)?;
+    // The locked WAL keeps the member from starting until the end.
+    let locked = Wal::lock(Arc::new(OsFs), dir.wal(), &start, options, Keep::NONE);
+    let (locked, log) = locked.map_err(corrupt)?;
+    crate::open::warn_of_torn_tail(dir.wal());
 
     let path = snap.join("tmp-rebuild");
     let mut is_excluded = false;
@@ -130,13 +131,12 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let snapshot = match received {
         Err(why) if config.endpoints.is_empty() && !is_excluded && !why.is::<Refused>() => {
             drop(stopped);
-            let output = without_peer(&member, why)?;
-            wal.close()?;
-            return Ok(output);
+            return without_peer(&member, why);
         }
         received => received?,
     };
 
+    let (mut wal, _) = locked.open().map_err(corrupt)?;
     let _stopped = vfs::os::renames_open_files(&snap).then_some(stopped);
     snapshot.place(&snap)?;
     dir.empty_database()?;

@@ -77,6 +77,10 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let peers = PeerQuery::new(&config.certificates, config.dirs.first())?;
     let found = collect::collect(config, &peers)?;
     print!("{}", report::table(&found));
+    for dir in &config.dirs {
+        crate::open::warn_of_torn_tail(dir.wal());
+    }
+
     if let Some(done) = nothing_to_do(&found, config) {
         let current = found.states.iter().max_by_key(|one| one.applied);
         let fence = Fence::of(current.expect("a member was found"));

@@ -74,6 +74,7 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
         return Err(Failure::error(dir.without_wal(refusal)));
     }
 
+    open::warn_of_torn_tail(dir.wal());
     let _explained = engine::explain_signals(root, &dir.rebuild_advice());
     match database {
         Database::Store(path) => from_backend(&dir, &path, target),

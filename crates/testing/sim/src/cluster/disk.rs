@@ -154,7 +154,8 @@ impl Disk {
     /// Flips one bit in the WAL. Returns `false` if the WAL is empty.
     pub(super) fn corrupt_wal(&mut self, dir: &Path, seed: u64) -> bool {
         let mut rng = StdRng::seed_from_u64(seed);
-        let Ok(names) = self.fs.list(dir) else { return false };
+        let Ok(mut names) = self.fs.list(dir) else { return false };
+        names.retain(|name| !name.ends_with(".broken"));
         // The end is preferred, because a restart reads and applies it.
         let any = rng.random_range(0..names.len().max(1));
         let last = names.len().saturating_sub(1);

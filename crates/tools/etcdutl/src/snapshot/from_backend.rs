@@ -149,6 +149,7 @@ fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<Tail, Gap>,
     let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
     let wal = dir.wal().display();
     let (applied, _) = schema::read_consistent(&*copy.read()?)?.unwrap_or_default();
+    open::warn_of_torn_tail(dir.wal());
     let (log, corruption) = read_log(&dir, applied);
     let (first, last) = log.as_ref().map_or((0, 0), |log| (log.first.0, log.last.index.0));
     let log = log.map_err(tail::Error::from);

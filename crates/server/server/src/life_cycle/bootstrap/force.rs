@@ -2,10 +2,10 @@
 
 use anyhow::{Context, Result};
 use api::{
-    ids::{MemberId, RaftIndex},
+    ids::MemberId,
     raftpb::{Entry, HardState},
 };
-use membership::Membership;
+use repair::rules::force::Forced;
 use wal::Wal;
 
 use crate::life_cycle;
@@ -23,16 +23,14 @@ pub(super) fn applies(last: u64) -> bool {
     applies
 }
 
-/// Appends the entries that make `own` the only member. `members` are as of `applied`.
+/// Appends the entries that make `own` the only member.
 pub(super) fn make_alone(
     own: MemberId,
-    members: &Membership,
-    applied: RaftIndex,
+    forced: Forced,
     hard_state: &mut HardState,
     entries: &mut Vec<Entry>,
     wal: &mut Wal,
 ) -> Result<()> {
-    let forced = repair::rules::force::plan(own, members, applied, *hard_state, entries)?;
     let commit = hard_state.commit;
     let uncommitted = entries.iter().filter(|entry| entry.index > commit).count();
     if uncommitted > 0 {

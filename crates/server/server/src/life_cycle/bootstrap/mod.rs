@@ -14,6 +14,7 @@ mod pairing;
 mod recover;
 mod reversible;
 mod takeover;
+mod wal_opening;
 
 use std::{fs, path::Path, sync::Arc};
 

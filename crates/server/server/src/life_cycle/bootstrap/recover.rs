@@ -3,11 +3,12 @@
 //!
 //! [`recover`] takes three steps:
 //!
-//! 1. It opens the files, and completes what a crash has interrupted. That gives the [`Evidence`].
+//! 1. It reads the files, and finishes installing a snapshot. That gives the [`Evidence`].
 //! 2. [`Plan::make`] decides with which Raft state the member continues. It does no I/O.
-//! 3. It carries out `--force-new-cluster`, and hands the parts to the member.
+//! 3. Only now that the data is accepted, it repairs the WAL, removes obsolete files and carries
+//!    out `--force-new-cluster`. It then hands the parts to the member.
 
-use std::{path::Path, sync::Arc};
+use std::{io::ErrorKind, path::Path, sync::Arc};
 
 use anyhow::{Context, Result, bail};
 use api::{
@@ -23,7 +24,7 @@ use wal::{Keep, LogOutline, Wal};
 
 use super::{
     Identity, LostWal, Parts, check_learners, force, initial, pairing, reversible, takeover,
-    wal_options,
+    wal_opening,
 };
 use member_runtime::{operations::v2, threads::snapshots};
 
@@ -39,8 +40,11 @@ pub(super) fn recover(
     identity: Option<Identity>,
 ) -> Result<Parts> {
     let at = starting_snapshot(settings, &**fs, &*backend)?;
-    let (mut wal, log) = open_wal(settings, fs, &*backend, &at)?;
-    let (machine, applied) = load_state(settings, fs, &backend, &at, &log)?;
+    let log_bytes_max = settings.limits.raft_log_bytes_max() as u64;
+    let keep = Keep::for_restart(RaftIndex(applied(&*backend)?), log_bytes_max);
+    let (locked, mut log) = wal_opening::lock(settings, &at, keep)?;
+    let is_new = add_first_entries(settings, &mut log)?;
+    let (mut machine, applied) = load_state(settings, fs, &backend, &at, &log)?;
     let membership = machine.shared().membership().clone();
     let last = log.entries.last().map_or(log.start.0, |entry| RaftIndex(entry.index));
 
@@ -54,8 +58,24 @@ pub(super) fn recover(
     let (applied, _) = applied;
     let had_data = identity.is_none();
     let mut entries = log.entries;
-    if settings.config.force_new_cluster() && had_data && force::applies(last.0) {
-        force::make_alone(member, &membership, applied, &mut hard_state, &mut entries, &mut wal)?;
+    let forced = (settings.config.force_new_cluster() && had_data && force::applies(last.0))
+        .then(|| repair::rules::force::plan(member, &membership, applied, hard_state, &entries))
+        .transpose()?;
+
+    let snap_dir = settings.data_dir.join("member/snap");
+    // etcd needs a database from the leader until its own has been renewed.
+    if !settings.dir().is_reversible() {
+        snapshots::remove_covered(&snap_dir, applied);
+    }
+    let mut wal = wal_opening::open(locked, &log.flipped)?;
+    if is_new {
+        wal.save(Some(&log.hard_state), &entries).context("failed to write the WAL")?;
+    }
+    let saved = snapshot_at(&**fs, &snap_dir, &at);
+    seed_v2(settings, &*backend, saved.as_ref(), &mut machine, &log.outline)?;
+
+    if let Some(forced) = forced {
+        force::make_alone(member, forced, &mut hard_state, &mut entries, &mut wal)?;
     }
     if had_data {
         tracing::info!(
@@ -135,47 +155,20 @@ fn starting_snapshot(
 ) -> Result<walpb::Snapshot> {
     let snap_dir = settings.data_dir.join("member/snap");
     let records = Wal::newest_snapshots(fs, &settings.wal_dir).context("failed to read the WAL")?;
-    catch_up(fs, backend, &snap_dir, records.last())?;
-
-    // etcd needs a database from the leader until its own has been renewed.
-    if !settings.dir().is_reversible() {
-        snapshots::remove_covered(&snap_dir, RaftIndex(applied(backend)?));
-    }
+    catch_up(fs, backend, &snap_dir, &settings.wal_dir, records.last())?;
     newest_covered(backend, &settings.dir(), records)
 }
 
-/// Opens the WAL after the snapshot `at`. An empty WAL of a new cluster gets its first entries,
-/// which the outline does not include.
-fn open_wal(
-    settings: &Settings,
-    fs: &Arc<dyn vfs::Fs>,
-    backend: &dyn Backend,
-    at: &walpb::Snapshot,
-) -> Result<(Wal, wal::Recovered)> {
-    let log_bytes_max = settings.limits.raft_log_bytes_max() as u64;
-    let keep = Keep::for_restart(RaftIndex(applied(backend)?), log_bytes_max);
-    let (mut wal, mut log) =
-        Wal::open_keeping(fs.clone(), &settings.wal_dir, at, wal_options(settings), keep)
-            .context("failed to open the WAL")?;
-
-    if let Some(repaired) = &log.repaired {
-        tracing::info!(?repaired, "repaired WAL");
-    }
-    for (segment, position) in &log.flipped {
-        tracing::warn!(
-            ?segment,
-            position,
-            "repaired a flipped bit in the length of a WAL record; the disk may be failing"
-        );
-    }
-
+/// Gives the empty log of a new cluster its first entries, and returns whether it did. They are not
+/// saved yet, and the outline does not include them.
+fn add_first_entries(settings: &Settings, log: &mut wal::Recovered) -> Result<bool> {
     if log.outline.last().0 == RaftIndex(0)
         && let Some(first) = initial::first_entries(settings, &log.metadata)?
     {
         (log.hard_state, log.entries) = first;
-        wal.save(Some(&log.hard_state), &log.entries).context("failed to write the WAL")?;
+        return Ok(true);
     }
-    Ok((wal, log))
+    Ok(false)
 }
 
 /// Loads the backend, and also returns its last entry. Fails if it does not belong to the WAL.
@@ -195,7 +188,7 @@ fn load_state(
     let ids = log.metadata;
     let config = apply_config(settings, MemberId(ids.node_id), ClusterId(ids.cluster_id));
     let dir = member_runtime::threads::checkpoint_loop::dir(fs, &snap_dir, settings.limits.cpus);
-    let (mut machine, applied) = StateMachine::open_from(backend.clone(), config, Some(&dir))
+    let (machine, applied) = StateMachine::open_from(backend.clone(), config, Some(&dir))
         .context("failed to load the backend")?;
 
     let pair = pairing::Pair {
@@ -207,9 +200,6 @@ fn load_state(
         commit: log.hard_state.commit,
     };
     pairing::check(settings, &snap_dir, pair)?;
-
-    let snapshot = snapshot_at(&**fs, &snap_dir, at);
-    seed_v2(settings, &**backend, snapshot.as_ref(), &mut machine, &log.outline)?;
     Ok((machine, applied))
 }
 
@@ -261,6 +251,7 @@ fn catch_up(
     fs: &dyn vfs::Fs,
     backend: &dyn Backend,
     snap_dir: &Path,
+    wal_dir: &Path,
     newest: Option<&walpb::Snapshot>,
 ) -> Result<()> {
     let applied = applied(backend)?;
@@ -270,6 +261,8 @@ fn catch_up(
         // The caller reports a missing or outdated backend.
         return Ok(());
     }
+    // The backend is not replaced for a WAL that the start would then reject.
+    Wal::read_keeping(fs, wal_dir, newest, Keep::NONE).context("failed to read the WAL")?;
 
     tracing::info!(
         path = %path.display(),
@@ -308,14 +301,22 @@ pub(super) fn seed_v2(
     Ok(())
 }
 
-/// Reads the `.snap` file of a snapshot record.
+/// Reads the `.snap` file of a snapshot record, and warns as etcd does if it is unreadable.
 pub(super) fn snapshot_at(
     fs: &dyn vfs::Fs,
     snap_dir: &Path,
     record: &walpb::Snapshot,
 ) -> Option<raftpb::Snapshot> {
     let path = snap_dir.join(wal::snap::name(Term(record.term), RaftIndex(record.index)));
-    wal::snap::decode(&fs.read(&path).ok()?).ok()
+    let read = match fs.read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return None,
+        Err(error) => Err(error.into()),
+        Ok(content) => wal::snap::decode(&content),
+    };
+    if let Err(error) = &read {
+        tracing::warn!(path = %path.display(), %error, "failed to read a snap file");
+    }
+    read.ok()
 }
 
 /// Returns the WAL's newest snapshot record, or fails if the backend is older than that.

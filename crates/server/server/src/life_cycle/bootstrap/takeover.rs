@@ -30,7 +30,7 @@ use self::{
     plan::{GapRepair, Plan},
     source::RaftLog,
 };
-use super::{recover, reversible, wal_options};
+use super::{recover, reversible, wal_opening};
 use crate::settings::Settings;
 
 /// The free disk space that the import must leave, so that the member can commit its first writes.
@@ -193,9 +193,8 @@ fn record(settings: &Settings, snap_dir: &Path, snapshot: &Snapshot) -> Result<(
     );
     let records = Wal::newest_snapshots(&**fs, &settings.wal_dir)?.into_iter();
     let start = records.max_by_key(|record| record.index).unwrap_or_default();
-    let options = wal_options(settings);
-    let (mut wal, log) =
-        Wal::open_keeping(fs.clone(), &settings.wal_dir, &start, options, Keep::NONE)?;
+    let (locked, log) = wal_opening::lock(settings, &start, Keep::NONE)?;
+    let mut wal = wal_opening::open(locked, &log.flipped)?;
     let old = log.hard_state;
     let vote = if at.term > old.term { 0 } else { old.vote };
     let state = HardState { term: old.term.max(at.term), vote, commit: at.index };

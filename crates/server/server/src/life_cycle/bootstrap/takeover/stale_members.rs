@@ -15,6 +15,7 @@ use backend::{
 };
 use membership::Membership;
 use prost::Message as _;
+use repair::{readers::tail::term_conflict, reports::Position};
 use wal::LogOutline;
 
 use super::source::{Stored, log_correction, members_at, snapshot_of};
@@ -41,9 +42,14 @@ pub(crate) fn repair_members(
     let Some(snapshot) = snapshot_of(settings, snap_dir, at) else { return Ok(()) };
 
     let view = backend.read()?;
-    let (applied, _) = meta::read_consistent(&*view)?.unwrap_or_default();
+    let (applied, term) = meta::read_consistent(&*view)?.unwrap_or_default();
     let stored = Membership::load(&*view, ClusterId::default(), settings.learners_max.min(1))?;
     drop(view);
+    // A WAL that does not lead to this backend says nothing about its members.
+    let position = Position { index: applied, term };
+    if log.term(applied).is_none_or(|logged| term_conflict(position, logged).is_some()) {
+        return Ok(());
+    }
 
     // The stale members may have caused an addition to be rejected that the replay would accept.
     let first = members_at(&stored, &snapshot, std::iter::empty(), 0)?;

@@ -1,0 +1,109 @@
+//! A start reports a hole in the WAL and keeps the bytes behind it, or refuses and changes nothing.
+
+use std::{
+    fs,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+use crate::process::{Process, poll};
+
+const SEGMENT: &str = "data/member/wal/0000000000000000-0000000000000000.wal";
+const LOSS: &str = "acknowledged writes may be lost";
+
+/// Returns a member that has the key `old` in its backend, and `k0` to `k5` only in its WAL. Each
+/// of those fills one block.
+fn member_with_writes() -> Process {
+    let mut member = Process::member(&[]);
+    member.wait_for("cluster version is updated");
+    member.check("ctl put old 1", 0, "OK");
+    member.terminate();
+    member.restart_with(&["--backend-batch-interval=1h"]);
+    for number in 0..6 {
+        member.check(&format!("ctl put k{number} <{number}>{}", "x".repeat(2800)), 0, "OK");
+    }
+    member
+}
+
+/// Returns the part of a segment that these tests write to.
+fn head(path: &Path) -> Vec<u8> {
+    let mut bytes = vec![0; 64 << 10];
+    fs::File::open(path).unwrap().read_exact_at(&mut bytes, 0).unwrap();
+    bytes
+}
+
+/// Zeroes the block with the value of `k3`, and returns the head of the damaged segment.
+fn lose_block(member: &Process) -> Vec<u8> {
+    let path = member.path(SEGMENT);
+    let at = head(&path).windows(6).position(|bytes| bytes == b"<3>xxx").unwrap() as u64;
+    let file = fs::File::options().write(true).open(&path).unwrap();
+    file.write_all_at(&[0; 4096], at - at % 4096).unwrap();
+    head(&path)
+}
+
+fn files(member: &Process, dir: &str, extension: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(member.path(dir)).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|it| it == extension)).collect()
+}
+
+#[test]
+fn a_start_reports_a_lost_block_and_keeps_the_records_behind_it() {
+    let mut member = member_with_writes();
+    member.kill();
+    let damaged = lose_block(&member);
+    member.check("utl check --data-dir data", 1, LOSS);
+    let restore = "utl snapshot restore data/member/snap/oxetcd --skip-hash-check --data-dir new";
+    member.check(restore, 0, LOSS);
+
+    member.restart();
+    let copy = format!("{SEGMENT}.broken");
+    let log = member.log();
+    assert!([LOSS, "repaired WAL", &copy].iter().all(|text| log.contains(text)), "{log}");
+    assert!(head(&member.path(&copy)) == damaged);
+    member.check("ctl get a z --keys-only", 0, "k0\n\nk1\n\nk2\n\nold\n");
+
+    member.terminate();
+    member.restart();
+    assert!(!member.log().contains(".wal"), "{}", member.log());
+    assert_eq!(files(&member, "data/member/wal", "broken"), [member.path(&copy)]);
+}
+
+#[test]
+fn a_refusal_leaves_the_wal_and_a_received_snapshot_as_they_were() {
+    let mut member = member_with_writes();
+    member.terminate();
+    let damaged = lose_block(&member);
+    let received = member.path("data/member/snap/0000000000000002.snap.db");
+    fs::write(&received, "a snapshot that the backend covers").unwrap();
+
+    for flags in [&[][..], &["--force-new-cluster"]] {
+        member.respawn(flags);
+        assert!(!member.wait().success());
+        let log = member.log();
+        assert!(log.contains("but the WAL ends at entry") && log.contains(LOSS), "{log}");
+    }
+    for command in ["export", "rebuild", "recover --yes"] {
+        member.check(&format!("utl {command} --data-dir data"), 1, LOSS);
+    }
+
+    assert!(head(&member.path(SEGMENT)) == damaged);
+    assert!(files(&member, "data/member/wal", "broken").is_empty());
+    assert!(received.exists());
+}
+
+#[test]
+fn a_start_warns_of_a_corrupt_snap_file() {
+    let mut member = Process::member(&["--snapshot-count=1"]);
+    poll(|| {
+        member.check("ctl put a 1", 0, "OK");
+        files(&member, "data/member/snap", "snap").pop().ok_or("no snapshot".to_owned())
+    });
+    member.terminate();
+    for path in files(&member, "data/member/snap", "snap") {
+        fs::File::options().write(true).open(path).unwrap().write_all_at(&[0; 8], 20).unwrap();
+    }
+
+    member.restart();
+    assert!(member.log().contains("failed to read a snap file"), "{}", member.log());
+    member.check("ctl get a", 0, "a\n1\n");
+}
