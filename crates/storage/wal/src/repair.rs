@@ -36,27 +36,39 @@ pub struct Repaired {
     pub broken: Result<PathBuf, String>,
 }
 
-/// Durably truncates the last segment, so that new records cannot run into its torn tail.
+/// Durably truncates the last segment, so that new records cannot run into its torn tail. A step
+/// that finds the disk full is repeated after `make_space`.
 pub(crate) fn cut_off(
     fs: &dyn Fs,
     dir: &Path,
     last: &Segment,
     tail: TornTail,
     options: &Options,
+    make_space: impl Fn(),
 ) -> Result<Repaired, Error> {
     // A full disk must not keep a member down after a power loss. Acknowledged writes are worth
     // waiting for space.
     let needs_copy = tail.was_synced && options.sync && tail.end > tail.start;
-    let broken = match keep_copy(fs, dir, last, &tail) {
+    let broken = match retry_if_full(&make_space, || keep_copy(fs, dir, last, &tail)) {
         Err(error) if is_full(&error) && !needs_copy => Err(error.to_string()),
         kept => Ok(kept.attempt("keep a copy of", &tail.file)?),
     };
 
     // The copy is durable before the original loses anything.
-    fs.sync_dir(dir).attempt("sync", dir)?;
-    last.file.truncate(tail.start).attempt("truncate", &tail.file)?;
-    last.file.sync_all().attempt("sync", &tail.file)?;
+    retry_if_full(&make_space, || fs.sync_dir(dir)).attempt("sync", dir)?;
+    let truncate = || last.file.truncate(tail.start).and_then(|()| last.file.sync_all());
+    retry_if_full(&make_space, truncate).attempt("truncate", &tail.file)?;
     Ok(Repaired { tail, broken })
+}
+
+fn retry_if_full<T>(make_space: impl Fn(), step: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    match step() {
+        Err(error) if is_full(&error) => {
+            make_space();
+            step()
+        }
+        done => done,
+    }
 }
 
 /// Copies the last segment under a new name, and removes the oldest copies beyond [`COPIES_MAX`].

@@ -89,7 +89,9 @@ impl LockedWal {
     /// Repairs the WAL, makes its records durable, and prepares it for appending.
     pub fn open(mut self) -> Result<(Wal, Option<Repaired>), Error> {
         let wal = &self.wal;
-        let cut_off = |torn| repair::cut_off(&*wal.fs, &wal.dir, wal.tail(), torn, &wal.options);
+        let make_space = || wal.release_next_segment();
+        let cut_off =
+            |torn| repair::cut_off(&*wal.fs, &wal.dir, wal.tail(), torn, &wal.options, make_space);
         let repaired = self.torn.take().map(cut_off).transpose()?;
 
         match self.resume() {

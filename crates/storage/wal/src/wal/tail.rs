@@ -84,12 +84,17 @@ impl Wal {
     /// copies on write, appending to a partly written block needs space outside of the reservation.
     pub(super) fn release_reserved(&mut self) {
         self.prepared = None;
+        self.release_next_segment();
+        let _ = self.file().truncate(self.offset);
+    }
+
+    /// Frees the space of the segment that has been prepared ahead, as far as it can.
+    pub(super) fn release_next_segment(&self) {
         let ahead =
             segment::open_locked(&*self.fs, &self.dir.join(prepare::AHEAD), OpenMode::Write);
         if let Ok(ahead) = ahead {
             let _ = ahead.truncate(0).and_then(|()| ahead.sync_all());
         }
-        let _ = self.file().truncate(self.offset);
     }
 
     /// Gives the last segment, which is synced, its final path by renaming it or its directory. It

@@ -267,7 +267,7 @@ fn a_record_without_its_length_word() {
 }
 
 #[test]
-fn only_a_full_disk_lets_a_repair_do_without_its_copy() {
+fn only_a_full_disk_lets_a_repair_try_its_copy_again() {
     for code in [libc::ENOSPC, libc::EDQUOT, libc::EIO] {
         // The segment is opened before its copy is created.
         for (operation, nth) in [(Operation::Open, 2), (Operation::Write, 1), (Operation::Sync, 1)]
@@ -284,9 +284,8 @@ fn only_a_full_disk_lets_a_repair_do_without_its_copy() {
                 continue;
             }
             let (mut wal, recovered) = opened.unwrap();
-            assert_eq!((recovered.entries.len(), names(&disk).len()), (1, 1));
-            let reason = std::io::Error::from_raw_os_error(code).to_string();
-            assert_eq!(recovered.repaired.unwrap().broken, Err(reason));
+            assert_eq!((recovered.entries.len(), names(&disk).len()), (1, 2));
+            assert!(recovered.repaired.unwrap().broken.is_ok());
             wal.save(None, &[entry(2, 2, 100)]).unwrap();
         }
     }

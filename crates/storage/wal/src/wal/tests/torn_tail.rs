@@ -66,7 +66,7 @@ fn a_power_loss_is_not_taken_for_a_lost_block_and_needs_no_free_space() {
         crashed.set_free_bytes(Some(0));
         let (_, log) = reopen(crashed).unwrap();
         assert!(log.entries.len() >= 60);
-        torn += usize::from(log.repaired.is_some());
+        torn += usize::from(log.repaired.as_ref().is_some_and(|it| it.broken.is_err()));
         assert!(log.repaired.is_none_or(|it| !it.tail.was_synced), "seed {seed}");
     }
     assert!(torn > 20, "{torn}");
@@ -83,6 +83,16 @@ fn synced_writes_are_not_cut_off_without_a_copy() {
     // Without syncs, a power loss leaves the same file.
     let unsynced = Options { sync: false, ..options(SEGMENT_BYTES) };
     Wal::open(Arc::new(fs), dir(), &snapshot(0, 0), unsynced).unwrap();
+}
+
+#[test]
+fn the_next_segment_gives_its_space_to_the_copy() {
+    let fs = with_lost_block();
+    let next = fs.open(&dir().join("0.tmp"), OpenMode::Truncate).unwrap();
+    next.write_at(&vec![0; 4 * SEGMENT_BYTES as usize], 0).unwrap();
+    drop(next);
+    fs.set_free_bytes(Some(0));
+    assert!(reopen(fs).unwrap().1.repaired.unwrap().broken.is_ok());
 }
 
 #[test]
