@@ -56,7 +56,19 @@ pub trait Backend: Send + Sync {
         Vec::new()
     }
 
+    /// Looks for the corruption of the engine's own structures that no scan would find, and records
+    /// it. The calling thread must not have a read transaction open.
+    fn check_structure(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
     fn size(&self) -> Result<Size, Error>;
+
+    /// Estimates the file that a defragmentation would write now. It reads a sample of the pages,
+    /// so it may wait for the disk.
+    fn estimate_copy(&self) -> Result<CopySize, Error> {
+        self.size().map(CopySize::unchanged)
+    }
 
     /// Runs the next step of a defragmentation, starting one if necessary. A step copies about
     /// `bytes`, while reads and commits continue. An error abandons the defragmentation and leaves
@@ -76,6 +88,20 @@ pub trait Backend: Send + Sync {
     /// Checks the engine's own records against all rows.
     fn check_invariants(&self) -> Checked {
         Ok(())
+    }
+}
+
+/// The estimated size of a defragmentation's copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopySize {
+    pub bytes: u64,
+    pub page_bytes: usize,
+}
+
+impl CopySize {
+    /// Returns the size of a copy that leaves out only the free pages.
+    pub fn unchanged(size: Size) -> CopySize {
+        CopySize { bytes: size.in_use, page_bytes: size.page_bytes }
     }
 }
 
@@ -137,6 +163,12 @@ pub trait ReadTx {
     /// breaks.
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;
 
+    /// Works like [`ReadTx::scan`] for a visitor that wants only a few rows, and does not read
+    /// ahead.
+    fn scan_few(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
+        self.scan(bucket, from, visit)
+    }
+
     /// Scans [`Bucket::Key`], but does not read the values whose digests are known.
     fn scan_with_digests(
         &self,
@@ -147,7 +179,7 @@ pub trait ReadTx {
     }
 
     /// Visits a bucket of revisions from main revision `from` to its end. It is meant for startup,
-    /// and reads no other bucket from the disk.
+    /// and reads no other bucket from the disk, unless the two differ in their number of rows.
     fn scan_revisions(
         &self,
         bucket: Bucket,
@@ -155,6 +187,12 @@ pub trait ReadTx {
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
         self.scan(bucket, &start_of(from), visit)
+    }
+
+    /// Fails if the engine has lost a row of one bucket of revisions that the other has. It
+    /// compares them from `from` to the existing key `last`, or to their ends.
+    fn compare_revisions(&self, _from: &[u8], _last: Option<&[u8]>) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Counts the rows of [`Bucket::Revision`]. LMDB does so without reading them.
@@ -191,7 +229,7 @@ pub struct Size {
     pub free: u64,
     /// The size of a page, or 0 if the backend has none.
     pub page_bytes: usize,
-    /// Whether a defragmentation would change that size.
+    /// Whether a defragmentation would change that size, given the disk space for it.
     pub needs_other_pages: bool,
 }
 

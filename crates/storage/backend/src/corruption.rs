@@ -15,7 +15,7 @@ const SHOWN_MAX: usize = 128;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CorruptRow {
     pub bucket: Bucket,
-    /// The key as it was read, which may itself be corrupt.
+    /// The key as it was read, which may itself be corrupt. It is empty if unknown rows are missing.
     pub key: Vec<u8>,
 }
 
@@ -32,6 +32,7 @@ impl fmt::Display for CorruptRow {
         let bucket = self.bucket.name();
         match self.revision() {
             Some(Revision { main, sub }) => write!(f, "bucket {bucket}, revision {main}.{sub}"),
+            None if self.key.is_empty() => write!(f, "the pages that lead to bucket {bucket}"),
             None => {
                 let (shown, rest) = self.key.split_at(self.key.len().min(SHOWN_MAX));
                 write!(f, "bucket {bucket}, key \"{}\"", shown.escape_ascii())?;

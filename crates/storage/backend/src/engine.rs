@@ -11,6 +11,7 @@
 //! - Buckets of revisions are appended to, which keeps their pages full.
 //! - Every read verifies the row's checksum (`seal`). A mismatch fails the read and is recorded.
 //! - Every scan verifies that its keys ascend, and treats a row that is out of order as corrupt.
+//! - Every scan verifies its pages, and a whole scan its number of rows (`cursor`, `complete`).
 //! - Keys longer than LMDB's limit of 511 bytes (`long`) and the pieces of large values (`pieces`)
 //!   have their own databases.
 //! - Values in the `key` bucket may be compressed (`compressed`), which is transparent to readers.
@@ -43,7 +44,7 @@ pub use backend::{LmdbBackend, compact, hold};
 pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};
 pub use defragment::has_data;
 pub use free_space::free_disk_space;
-pub use pages::check_pages;
+pub use pages::{can_salvage, check_pages, salvage};
 pub use signals::explain_signals;
 pub use store::file::{DATA_NAME, LmdbOptions};
 

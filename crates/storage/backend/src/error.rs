@@ -13,9 +13,12 @@ pub enum Error {
     /// A row that cannot be decoded.
     #[error("corrupt record in bucket {bucket}: {what}")]
     Corrupt { bucket: &'static str, what: &'static str },
-    /// A row that failed its checksum, which points to a faulty disk or memory.
+    /// A row that failed its checksum or is missing, which points to a faulty disk or memory.
     #[error("the backend is corrupt: {0}; etcdutl check prints the remedies for a stopped member")]
     CorruptRow(crate::CorruptRow),
+    /// A defect in the structure of the file, which is not opened.
+    #[error("the backend is corrupt: {what}")]
+    CorruptPages { bucket: Option<crate::Bucket>, what: String },
     #[error("storage {action} {}: {source}", .path.display())]
     Io { action: &'static str, path: PathBuf, source: std::io::Error },
     #[error("write {}: no space left on device", .0.display())]
@@ -53,7 +56,7 @@ pub enum Error {
 impl Error {
     /// Whether the stored data is corrupt, so that it must be restored from another member.
     pub fn is_corruption(&self) -> bool {
-        matches!(self, Error::CorruptRow(_) | Error::Corrupt { .. })
+        matches!(self, Error::CorruptRow(_) | Error::CorruptPages { .. } | Error::Corrupt { .. })
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::{Bucket, Error, ReadTx, schema::meta};
+use crate::{Bucket, Error, ReadTx, crc, schema::meta};
 
 /// Hashes every bucket that etcd has.
 pub fn hash_all(tx: &dyn ReadTx) -> Result<u32, Error> {
@@ -17,11 +17,10 @@ pub fn hash_all(tx: &dyn ReadTx) -> Result<u32, Error> {
         if !bucket.is_of_etcd() {
             continue;
         }
-        crc = crc32c::crc32c_append(crc, bucket.name().as_bytes());
+        crc = crc::append(crc, bucket.name().as_bytes());
         tx.scan(bucket, b"", &mut |key, value| {
             if !(bucket == Bucket::Meta && meta::differs_between_members(key)) {
-                crc = crc32c::crc32c_append(crc, key);
-                crc = crc32c::crc32c_append(crc, value);
+                crc = crc::append_row(crc, key, value);
             }
             ControlFlow::Continue(())
         })?;

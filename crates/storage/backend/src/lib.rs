@@ -12,7 +12,7 @@ mod backend;
 pub mod bbolt;
 mod bucket;
 mod corruption;
-mod crc;
+pub mod crc;
 mod db_sum;
 mod digest;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "LMDB maps a real file")]
@@ -28,7 +28,8 @@ mod stored;
 mod window;
 
 pub use backend::{
-    Access, Backend, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, VisitWithDigests, to_bytes,
+    Access, Backend, CopySize, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, VisitWithDigests,
+    to_bytes,
 };
 pub use bucket::{Bucket, Generated, Op};
 pub use corruption::CorruptRow;

@@ -1,4 +1,4 @@
-//! Verifies the checksums of all rows incrementally, and scans past corrupt rows.
+//! Verifies incrementally that all rows are present and intact, and scans past corrupt rows.
 
 use std::ops::ControlFlow;
 
@@ -44,10 +44,13 @@ pub struct Step {
 /// Reads about `bytes_max` bytes of rows, starting at `from`. The backend records each corrupt row,
 /// and the scrub continues after it.
 pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<Step, Error> {
+    let mut step = Step { next: None, rows: 0, bytes: 0, corrupt: 0 };
+    if *from == Position::default() {
+        step.corrupt += count_corruption(backend.check_structure())?;
+    }
+
     let mut tx = backend.read()?;
     let mut at = from.clone();
-    let mut step = Step { next: None, rows: 0, bytes: 0, corrupt: 0 };
-
     while let Some(&bucket) = Bucket::ALL.get(at.bucket) {
         let mut last = Vec::new();
         let mut is_full = false;
@@ -58,6 +61,12 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
             is_full = step.bytes >= bytes_max;
             if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
+
+        // The rows next to a corrupt one may have been skipped.
+        if bucket == Bucket::Key && scanned.is_ok() && step.corrupt == 0 {
+            let compared = tx.compare_revisions(&at.key, is_full.then_some(&last));
+            step.corrupt += count_corruption(compared)?;
+        }
 
         let resume_after = match scanned {
             Err(Error::CorruptRow(corruption)) => {
@@ -84,6 +93,13 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
 
     tx.forget();
     Ok(step)
+}
+
+fn count_corruption(checked: Result<(), Error>) -> Result<u64, Error> {
+    match checked {
+        Err(Error::CorruptRow(_)) => Ok(1),
+        checked => checked.map(|()| 0),
+    }
 }
 
 /// A row that [`scan`] has read.
@@ -119,8 +135,7 @@ pub fn scan(tx: &dyn ReadTx, bucket: Bucket, visit: &mut dyn FnMut(Row<'_>)) -> 
 /// Returns the key after which to resume a scan that began at `from`, visited `last` and then
 /// failed at `row`. Returns `None` if the rest of the bucket cannot be reached.
 fn skip<'k>(row: &'k CorruptRow, from: &[u8], last: &'k [u8]) -> Option<&'k [u8]> {
-    // An unreadable page is reported with the key at which the scan began.
-    let is_row = row.key != from;
+    let is_row = !row.key.is_empty();
     // A corrupt key can sort before the rows that precede it.
     let key = std::cmp::max(row.key.as_slice(), last);
     (is_row && key >= from).then_some(key)

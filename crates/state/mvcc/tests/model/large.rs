@@ -13,7 +13,7 @@ use api::{
     range::KeyRange,
 };
 use backend::{
-    Backend, Defragmented,
+    Backend, Bucket, Defragmented, Op,
     engine::{LmdbBackend, LmdbOptions},
     image::{self, Image},
     mem::MemBackend,
@@ -321,8 +321,8 @@ fn very_long_keys_match_the_model() {
 }
 
 /// A start merges rows in batches of 2^18, and gives each thread 1024 chunks at a time. This key
-/// space has a second batch, and by then two such runs of chunks. It has no values, which a start
-/// does not read.
+/// space has a second batch, and by then two such runs of chunks. Its values are empty, because a
+/// start does not read them.
 #[test]
 fn a_start_on_threads_finds_every_key_of_a_large_index() {
     const KEYS: usize = 210_000;
@@ -343,10 +343,11 @@ fn a_start_on_threads_finds_every_key_of_a_large_index() {
             version: model[key].0,
             lease,
         };
-        revision::put(&RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes(), &record)
+        let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
+        [revision::put(&key, &record), Op::Put { bucket: Bucket::Key, key, value: Bytes::new() }]
     };
     let backend = lmdb(&dir);
-    backend.commit(&(0..ROWS).map(row).collect::<Vec<_>>()).unwrap();
+    backend.commit(&(0..ROWS).flat_map(row).collect::<Vec<_>>()).unwrap();
 
     let dir = checkpoint_dir(&MemFs::new());
     let mut member = Member::open_from(backend, RecentLimits::default(), Some(&dir));

@@ -19,7 +19,7 @@ use super::{
     readers,
     store::{DataFile, file::LmdbOptions},
 };
-use crate::{Access, Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
+use crate::{Access, Backend, CopySize, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
 
 /// A directory with an LMDB file, locked by this process.
 pub struct LmdbBackend {
@@ -95,8 +95,16 @@ impl Backend for LmdbBackend {
         self.current.file().map(|file| file.take_corrupt_rows()).unwrap_or_default()
     }
 
+    fn check_structure(&self) -> Result<(), Error> {
+        self.current.file()?.check_structure()
+    }
+
     fn size(&self) -> Result<Size, Error> {
         self.current.file()?.size()
+    }
+
+    fn estimate_copy(&self) -> Result<CopySize, Error> {
+        self.current.file()?.estimate_copy()
     }
 
     fn defragment(&self, bytes: usize) -> Result<Defragmented, Error> {

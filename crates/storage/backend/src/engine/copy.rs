@@ -6,17 +6,15 @@
 //!
 //! Rows are copied verbatim with their checksums, so a corrupt row stays detectable.
 
-use std::{ops::Bound, sync::Arc};
+use std::sync::Arc;
 
-use heed::{Database, PutFlags, RoTxn, RwTxn, WithoutTls, types::Bytes};
+use heed::{Database, MdbError, RoTxn, RwTxn, WithoutTls, types::Bytes};
 
 use super::{
     error::engine,
     store::{
-        DataFile, LONG, PIECES,
-        ahead::Ahead,
-        long,
-        pieces::{self, between},
+        DataFile, LONG, LmdbRead, PIECES, STATE, long,
+        pieces::{self, append, between},
     },
 };
 use crate::{Bucket, Error};
@@ -85,12 +83,11 @@ impl Copy {
                 }
             }
             for (position, table) in tables.iter_mut().enumerate() {
-                let ahead = Some(view.ahead(position));
-                copied += table.extend(&view.txn, ahead, txn, budget.saturating_sub(copied))?;
+                copied += table.extend(&view, position, txn, budget.saturating_sub(copied))?;
             }
             Ok(())
         };
-        self.target.copying(source, || self.target.write(step))?;
+        self.target.copying(source, || self.write(step))?;
         self.tables = tables;
         Ok(copied)
     }
@@ -100,15 +97,18 @@ impl Copy {
     pub(super) fn finish(&mut self, source: &Arc<DataFile>, changed: &[Row]) -> Result<(), Error> {
         self.advance(source, changed, usize::MAX)?;
         let view = source.view()?;
-        self.target.write(|txn| {
+        self.write(|txn| {
             let mut state = Table { from: source.state, to: self.target.state, mark: Vec::new() };
-            state.extend(&view.txn, None, txn, usize::MAX).map(drop)
+            state.extend(&view, STATE, txn, usize::MAX).map(drop)
         })?;
         let copy = self.target.view()?;
-        for Table { from, to, .. } in &self.tables {
+        for (position, Table { from, to, .. }) in self.tables.iter().enumerate() {
             let expected = from.len(&view.txn).map_err(engine)?;
             let found = to.len(&copy.txn).map_err(engine)?;
             if found != expected {
+                // Only a whole scan proves that the source is at fault, and not the copy.
+                let mut cursor = view.cursor(position, bucket_at(position), &[])?;
+                while cursor.next_row()?.is_some() {}
                 return Err(Error::Engine(format!(
                     "defragmentation copied {found} of {expected} rows; stop the member and run \
                      `etcdutl check` to find out whether the backend is corrupt"
@@ -116,6 +116,42 @@ impl Copy {
             }
         }
         Ok(())
+    }
+
+    /// Runs `work` in a write transaction of the copy, which a failure of the source aborts too.
+    fn write(
+        &self,
+        mut work: impl FnMut(&mut RwTxn<'_>) -> Result<(), Failure>,
+    ) -> Result<(), Error> {
+        let mut of_source = None;
+        let written = self.target.write(|txn| {
+            work(txn).map_err(|failure| match failure {
+                Failure::Engine(error) => error,
+                Failure::Source(error) => {
+                    of_source = Some(error);
+                    MdbError::Corrupted.into()
+                }
+            })
+        });
+        of_source.map_or(written, Err)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Source(#[from] Error),
+    #[error(transparent)]
+    Engine(#[from] heed::Error),
+}
+
+/// Returns the bucket under which the corruption of a database is reported.
+fn bucket_at(position: usize) -> Bucket {
+    match position {
+        LONG => Bucket::AuthUsers,
+        PIECES => Bucket::Key,
+        STATE => Bucket::Meta,
+        bucket => Bucket::ALL[bucket],
     }
 }
 
@@ -143,19 +179,23 @@ impl Table {
     /// Appends about `budget` bytes of rows from above the mark, and returns their size.
     fn extend(
         &mut self,
-        source: &RoTxn<'_, WithoutTls>,
-        mut ahead: Option<Ahead<'_>>,
+        source: &LmdbRead,
+        position: usize,
         txn: &mut RwTxn<'_>,
         budget: usize,
-    ) -> Result<usize, heed::Error> {
-        let mark = &self.mark[..];
-        let start = if mark.is_empty() { Bound::Unbounded } else { Bound::Excluded(mark) };
-        let mut rows = self.from.range(source, &(start, Bound::Unbounded))?;
+    ) -> Result<usize, Failure> {
+        let bucket = bucket_at(position);
+        let above = if self.mark.is_empty() { Vec::new() } else { [&self.mark[..], &[0]].concat() };
+        let mut cursor = source.cursor(position, bucket, &above)?;
+        let mut ahead = source.ahead(position);
+
         let mut copied = 0;
         while copied < budget {
-            let Some((key, row)) = rows.next().transpose()? else { break };
-            ahead.iter_mut().for_each(|ahead| ahead.reach(key));
-            self.to.put_with_flags(txn, PutFlags::APPEND, key, row)?;
+            let Some((key, row)) = cursor.next_row()? else { break };
+            ahead.reach(key);
+            if !append(self.to, txn, key, row)? {
+                return Err(source.corrupt_row(bucket, key).into());
+            }
             copied += key.len() + row.len() + ROW_BYTES;
             key.clone_into(&mut self.mark);
         }

@@ -245,6 +245,8 @@ impl Defragmenter {
         self.number += 1;
         self.renames_open_files = vfs::os::renames_open_files(&self.dir);
         let source = current.file()?;
+        // In the copy, the rows of an outdated page could no longer be told from current ones.
+        source.check_structure()?;
         let target = source.open_successor(&self.copy_path(), self.options)?;
         let _write_lock = current.write_lock()?;
         self.phase = Phase::Copying(Copy::new(&source, target)?);

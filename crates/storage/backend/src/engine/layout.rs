@@ -17,16 +17,21 @@ pub(super) const HEADER: usize = 16;
 pub(super) const KIND: usize = 10;
 /// The offset of the field that says where the offsets of a page's entries end.
 pub(super) const OFFSETS_END: usize = 12;
+/// The offset of the field that says where a page's entries begin.
+pub(super) const ENTRIES_START: usize = 14;
 /// The size of an entry's header.
 pub(super) const ENTRY: usize = 8;
 /// The size of the record that describes a tree.
 pub(super) const TREE: usize = 48;
-/// The offsets of the flags, the number of levels and the root's page number in that record.
+/// The offsets of the flags, the numbers of levels and rows, and the root's page in that record.
 pub(super) const FLAGS: usize = 4;
 pub(super) const DEPTH: usize = 6;
+pub(super) const ROWS: usize = 32;
 pub(super) const ROOT: usize = 40;
 /// The flags of the free list's tree.
 pub(super) const INTEGER_KEYS: u16 = 8;
+/// The flags that determine how a tree stores and orders its rows.
+pub(super) const TREE_FLAGS: u16 = 0x7e;
 /// The deepest tree that LMDB supports.
 pub(super) const DEPTH_MAX: u16 = 32;
 /// The root of an empty tree.
@@ -52,15 +57,51 @@ pub(super) const META: u16 = 8;
 pub(super) const IS_OVERFLOW: u16 = 1;
 pub(super) const IS_DATABASE: u16 = 2;
 
+/// Whether the entries of a branch or leaf fill the end of their page without a gap or an overlap.
+/// LMDB always keeps them so, which makes a wrong count, offset or length evident.
+pub(super) fn is_packed(page: &[u8]) -> bool {
+    let offsets_end = usize::from(u16_at(page, OFFSETS_END));
+    let start = usize::from(u16_at(page, ENTRIES_START));
+    if offsets_end < HEADER || offsets_end % 2 != 0 || offsets_end > start || start > page.len() {
+        return false;
+    }
+
+    // Each entry ends where another begins, so all other terms of these sums cancel out. The
+    // squares reveal an offset that leads to another entry of the same length.
+    let mut sum = start;
+    let mut squares = start * start;
+    let is_leaf = u16_at(page, KIND) == LEAF;
+    for offset in page[HEADER..offsets_end].as_chunks().0 {
+        let at = usize::from(u16::from_le_bytes(*offset));
+        let Some(&[a, b, c, d, e, f, g, h]) = page.get(at..at + ENTRY) else { return false };
+        let value_bytes = match u16::from_le_bytes([e, f]) {
+            _ if !is_leaf => 0,
+            IS_OVERFLOW => size_of::<u64>(),
+            _ => u32::from_le_bytes([a, b, c, d]) as usize,
+        };
+        let bytes = ENTRY + usize::from(u16::from_le_bytes([g, h])) + value_bytes;
+        let end = at + bytes + bytes % 2;
+        if at < start || end > page.len() {
+            return false;
+        }
+        sum += end - at;
+        squares += end * end - at * at;
+    }
+    sum == page.len() && squares == page.len() * page.len()
+}
+
 /// Reads a number. Panics if `at` is out of bounds.
+#[inline]
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([bytes[at], bytes[at + 1]])
 }
 
+#[inline]
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from(u16_at(bytes, at)) | u32::from(u16_at(bytes, at + 2)) << 16
 }
 
+#[inline]
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from(u32_at(bytes, at)) | u64::from(u32_at(bytes, at + 4)) << 32
 }

@@ -14,17 +14,12 @@ use super::{
         CONVERSION_SPARE_BYTES, LARGE_PAGE_BYTES, LARGE_PAGES_MEMORY_BYTES_MIN, PAGE_BYTES_MAX,
     },
 };
-use crate::Size;
+use crate::{CopySize, Error, Size};
 
 /// Returns the page size that suits a backend, given the `memory` for the page cache and the
 /// logical size from which pages are large. Converting back has other bounds, so that a backend
 /// near one of them is not converted again and again.
 pub(super) fn wanted(size: Size, memory: u64, large_from: u64) -> usize {
-    // Rows of an unlucky length take twice the space in other pages.
-    if size.free < 2 * size.in_use + CONVERSION_SPARE_BYTES {
-        return size.page_bytes;
-    }
-
     let small = rustix::param::page_size().min(PAGE_BYTES_MAX);
     let is_large = if size.page_bytes > small {
         size.logical >= large_from / 2 && size.in_use <= memory / 4 * 3
@@ -34,6 +29,23 @@ pub(super) fn wanted(size: Size, memory: u64, large_from: u64) -> usize {
             && memory >= LARGE_PAGES_MEMORY_BYTES_MIN
     };
     if is_large { LARGE_PAGE_BYTES.max(small) } else { small }
+}
+
+/// Returns a copy with the `wanted` page size if the disk has ample space for it, and otherwise one
+/// with the present size. `estimate` returns the bytes of a copy with a page size.
+pub(super) fn plan_copy(
+    size: Size,
+    wanted: usize,
+    estimate: impl Fn(usize) -> Result<u64, Error>,
+) -> Result<CopySize, Error> {
+    if wanted != size.page_bytes {
+        let bytes = estimate(wanted)?;
+        // A conversion can wait, so it must not be what makes a defragmentation fail.
+        if bytes <= size.free.saturating_sub(CONVERSION_SPARE_BYTES) / 5 * 4 {
+            return Ok(CopySize { bytes, page_bytes: wanted });
+        }
+    }
+    Ok(CopySize { bytes: estimate(size.page_bytes)?.min(size.in_use), page_bytes: size.page_bytes })
 }
 
 /// Creates the empty file that LMDB would create on a system with pages of this size. LMDB reads

@@ -4,22 +4,28 @@
 //! outside the file and crash the process. This module reads the file directly and checks every
 //! bound. Row contents are covered by their checksums (`seal`). See `layout` for the format.
 
-use std::{
-    fs::File,
-    io,
-    os::unix::fs::FileExt,
-    path::{Path, PathBuf},
-};
+mod salvage;
 
+use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt, path::Path};
+
+use rustix::fs::Advice;
+use vfs::os::fadvise;
+
+pub use self::salvage::{can_salvage, salvage};
 use super::{
     error::io as io_error,
     layout::{
-        BRANCH, DATABASES, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_DATABASE, IS_OVERFLOW,
-        LAST_PAGE, LEAF, MAGIC, META, META_BYTES, NO_PAGE, OVERFLOW, PAGE_BYTES, ROOT, TRANSACTION,
-        TREE, u16_at, u32_at, u64_at,
+        BRANCH, DATABASES, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, INTEGER_KEYS, IS_DATABASE,
+        IS_OVERFLOW, LAST_PAGE, LEAF, MAGIC, META, META_BYTES, NO_PAGE, OVERFLOW, PAGE_BYTES, ROOT,
+        TRANSACTION, TREE, TREE_FLAGS, is_packed, u16_at, u32_at, u64_at,
     },
 };
-use crate::Error;
+use crate::{Bucket, Error};
+
+/// The trees that grow with the history, whose leaves are not part of an [`Outline`].
+const LARGE_TREES: [&str; 4] = ["key", "revision", "pieces", "checkpoint"];
+/// The most branch pages of such a tree that are, because a start waits for each.
+const OUTLINE_BRANCHES_MAX: u64 = 256;
 
 /// The defect of a page, or the failure to read the file.
 enum Fault {
@@ -41,33 +47,46 @@ fn fault<T>(what: impl Into<String>) -> Result<T, Fault> {
 /// each tree. Returns the number of pages in use.
 pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Error> {
     let path = dir.join("data.mdb");
-    let failed = |path: &PathBuf, error| io_error("read", path)(error);
-    let file = File::open(&path).map_err(|error| failed(&path, error))?;
-    let mut pages = match Pages::open(file) {
-        Ok(pages) => pages,
-        Err(Fault::Io(error)) => return Err(failed(&path, error)),
+    let file = File::open(&path).map_err(io_error("read", &path))?;
+    match Pages::open(&file) {
+        Ok(pages) => {
+            pages.check(false, &mut |_, what| report(what)).map_err(io_error("read", &path))
+        }
+        Err(Fault::Io(error)) => Err(io_error("read", &path)(error)),
         Err(Fault::Page(what)) => {
             report(what);
-            return Ok(0);
+            Ok(0)
         }
-    };
+    }
+}
 
-    let mut trees = vec![pages.free_list.clone(), pages.databases.clone()];
-    while let Some(tree) = trees.pop() {
-        let mut walk = Walk::new(&tree);
-        match walk.whole(&mut pages, &mut trees) {
-            Ok(()) => {}
-            Err(Fault::Io(error)) => return Err(failed(&path, error)),
-            Err(Fault::Page(what)) => report(format!("{}, page {}: {what}", tree.name, walk.at)),
+/// The pages that every start and scrub checks: the meta pages, the free list, the trees whose rows
+/// a member holds in memory, and the top of the others.
+pub(super) struct Outline<'f> {
+    pages: Pages<'f>,
+    path: &'f Path,
+}
+
+impl<'f> Outline<'f> {
+    /// Reads the meta pages.
+    pub(super) fn read(file: &'f File, path: &'f Path) -> Result<Outline<'f>, Error> {
+        match Pages::open(file) {
+            Ok(pages) => Ok(Outline { pages, path }),
+            Err(Fault::Io(error)) => Err(io_error("read", path)(error)),
+            Err(Fault::Page(what)) => Err(Error::CorruptPages { bucket: None, what }),
         }
     }
 
-    let both = pages.used.0.iter().zip(&pages.unused.0).map(|(used, free)| used & free);
-    let both = Set(both.collect()).count();
-    if both > 0 {
-        report(format!("{both} pages are in use and in the list of free pages"));
+    /// Fails with the first defect.
+    pub(super) fn check(self) -> Result<(), Error> {
+        let mut first = None;
+        let checked = self.pages.check(true, &mut |database, what| {
+            let bucket = Bucket::ALL.into_iter().find(|bucket| Some(bucket.name()) == database);
+            first.get_or_insert(Error::CorruptPages { bucket, what });
+        });
+        checked.map_err(io_error("read", self.path))?;
+        first.map_or(Ok(()), Err)
     }
-    Ok(pages.used.count())
 }
 
 /// The record that describes a tree.
@@ -83,6 +102,11 @@ struct Tree {
 }
 
 impl Tree {
+    /// Returns the name of a named database, without its generation.
+    fn database(&self) -> Option<&str> {
+        Some(self.name.strip_prefix("bucket ")?.trim_end_matches('\''))
+    }
+
     fn read(name: &str, record: &[u8]) -> Tree {
         let number = |at| u64_at(record, at);
         Tree {
@@ -113,8 +137,8 @@ impl Set {
     }
 }
 
-struct Pages {
-    file: File,
+struct Pages<'f> {
+    file: &'f File,
     page_bytes: usize,
     count: u64,
     /// The number of pages according to the meta page. The file may be shorter if its last pages
@@ -127,10 +151,10 @@ struct Pages {
     databases: Tree,
 }
 
-impl Pages {
-    fn open(file: File) -> Result<Pages, Fault> {
+impl Pages<'_> {
+    fn open(file: &File) -> Result<Pages<'_>, Fault> {
         let bytes = file.metadata()?.len();
-        let (meta, page_bytes) = Pages::newest_meta(&file, bytes)?;
+        let (meta, page_bytes) = Pages::newest_meta(file, bytes)?;
         let known = u64_at(&meta, LAST_PAGE).saturating_add(1);
         if !(2..1 << 48).contains(&known) {
             return fault(format!("invalid page count {known} in the meta page"));
@@ -148,10 +172,37 @@ impl Pages {
         Ok(Pages { file, page_bytes, count, known, used, unused, free_list, databases })
     }
 
+    /// Reports the first defect of each tree with the name of its database. Returns the number of
+    /// pages that it has found in use.
+    fn check(
+        mut self,
+        is_outline: bool,
+        report: &mut dyn FnMut(Option<&str>, String),
+    ) -> io::Result<u64> {
+        let mut trees = vec![self.free_list.clone(), self.databases.clone()];
+        while let Some(tree) = trees.pop() {
+            let mut walk = Walk::new(&tree, is_outline);
+            match walk.whole(&mut self, &mut trees) {
+                Ok(()) => {}
+                Err(Fault::Io(error)) => return Err(error),
+                Err(Fault::Page(what)) => {
+                    report(tree.database(), format!("{}, page {}: {what}", tree.name, walk.at));
+                }
+            }
+        }
+
+        let both = self.used.0.iter().zip(&self.unused.0).map(|(used, free)| used & free);
+        let both = Set(both.collect()).count();
+        if both > 0 {
+            report(None, format!("{both} pages are in use and in the list of free pages"));
+        }
+        Ok(self.used.count())
+    }
+
     /// Validates both meta pages of a file of `bytes`. Returns the later record and the page size.
     fn newest_meta(file: &File, bytes: u64) -> Result<(Vec<u8>, usize), Fault> {
         let mut first = [0; HEADER + META_BYTES];
-        let mut newest: Option<(u64, Vec<u8>)> = None;
+        let mut metas = Vec::new();
         let mut page_bytes = 0;
         for number in 0..2 {
             let at = number * page_bytes as u64;
@@ -169,15 +220,12 @@ impl Pages {
                 return fault(format!("page {number}: invalid page size {size}"));
             }
             page_bytes = size;
-
-            let transaction = u64_at(meta, TRANSACTION);
-            if newest.as_ref().is_none_or(|(known, _)| *known < transaction) {
-                newest = Some((transaction, meta.to_vec()));
-            }
+            metas.push(meta.to_vec());
         }
 
-        let (_, meta) = newest.expect("there are two");
-        Ok((meta, page_bytes))
+        // LMDB selects the page by the transaction's parity, even if that number is corrupt.
+        let transaction = u64_at(&metas[0], TRANSACTION).max(u64_at(&metas[1], TRANSACTION));
+        Ok((metas.swap_remove((transaction % 2) as usize), page_bytes))
     }
 
     /// Marks a page as used, and fails if it already is.
@@ -214,6 +262,15 @@ impl Pages {
         Ok(())
     }
 
+    /// Starts to load the children of a valid branch, so that a slow disk reads them together.
+    fn request_children(&self, branch: &[u8], offsets_end: usize) {
+        let bytes = self.page_bytes as u64;
+        for place in (HEADER..offsets_end).step_by(2) {
+            let at = child_of(&branch[u16_at(branch, place).into()..]) * bytes;
+            let _only_a_hint = fadvise(self.file, at, NonZeroU64::new(bytes), Advice::WillNeed);
+        }
+    }
+
     /// Reads a page, and returns its type and bytes.
     fn read(&self, page: u64) -> Result<(u16, Vec<u8>), Fault> {
         let mut bytes = vec![0; self.page_bytes];
@@ -224,6 +281,10 @@ impl Pages {
         }
         Ok((u16_at(&bytes, 10), bytes))
     }
+}
+
+fn child_of(entry: &[u8]) -> u64 {
+    u64::from(u32_at(entry, 0)) | u64::from(u16_at(entry, 4)) << 32
 }
 
 /// Returns a page from the offset of an entry on, and that entry's key. Entries begin at `upper`.
@@ -243,6 +304,9 @@ fn entry_at(bytes: &[u8], upper: usize, number: usize, at: usize) -> Result<(&[u
 /// A traversal of one tree in key order.
 struct Walk<'t> {
     tree: &'t Tree,
+    is_outline: bool,
+    /// The number of levels that are read. The pages of the next one are only marked as used.
+    levels: u16,
     at: u64,
     /// The previous key.
     last: Option<Vec<u8>>,
@@ -251,15 +315,30 @@ struct Walk<'t> {
 }
 
 impl Walk<'_> {
-    fn new(tree: &Tree) -> Walk<'_> {
-        Walk { tree, at: tree.root, last: None, pages: [0; 3], entries: 0 }
+    fn new(tree: &Tree, is_outline: bool) -> Walk<'_> {
+        let is_large = tree.database().is_some_and(|name| LARGE_TREES.contains(&name));
+        let levels = match is_outline && is_large {
+            true if tree.pages[0] > OUTLINE_BRANCHES_MAX => 1,
+            true => tree.depth.saturating_sub(1),
+            false => tree.depth,
+        };
+        Walk { tree, is_outline, levels, at: tree.root, last: None, pages: [0; 3], entries: 0 }
+    }
+
+    /// An outline leaves the keys of rows to their checksums, so that the other rows stay readable.
+    fn checks_order(&self) -> bool {
+        !self.is_outline || self.tree.database().is_none()
     }
 
     /// Checks the whole tree. For the main database, adds the named databases to `found`.
-    fn whole(&mut self, pages: &mut Pages, found: &mut Vec<Tree>) -> Result<(), Fault> {
+    fn whole(&mut self, pages: &mut Pages<'_>, found: &mut Vec<Tree>) -> Result<(), Fault> {
         let Tree { root, depth, .. } = *self.tree;
         // The free list's flags field holds the flags of the whole file.
-        if self.tree.flags != 0 && !self.is_free_list(pages) {
+        let is_valid = match self.is_free_list(pages) {
+            true => self.tree.flags & TREE_FLAGS == INTEGER_KEYS,
+            false => self.tree.flags == 0,
+        };
+        if !is_valid {
             return fault(format!("flags {:#x}", self.tree.flags));
         }
         if (root == NO_PAGE) != (depth == 0) || depth > DEPTH_MAX {
@@ -269,8 +348,11 @@ impl Walk<'_> {
             pages.take(root)?;
             self.page(pages, root, 1, &[], found)?;
         }
+
         self.at = root;
-        if (self.pages, self.entries) != (self.tree.pages, self.tree.entries) {
+        // The numbers of pages are only statistics, which must not keep a member from starting.
+        let has_pages = self.is_outline || self.pages == self.tree.pages;
+        if self.levels == depth && (self.entries != self.tree.entries || !has_pages) {
             return fault(format!(
                 "found {} entries on {:?} pages, expected {} on {:?}",
                 self.entries, self.pages, self.tree.entries, self.tree.pages
@@ -279,19 +361,23 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn is_free_list(&self, pages: &Pages) -> bool {
+    fn is_free_list(&self, pages: &Pages<'_>) -> bool {
         self.tree.name == pages.free_list.name
     }
 
     /// Checks a page and its descendants, whose keys must be at least `from`.
     fn page(
         &mut self,
-        pages: &mut Pages,
+        pages: &mut Pages<'_>,
         page: u64,
         depth: u16,
         from: &[u8],
         found: &mut Vec<Tree>,
     ) -> Result<(), Fault> {
+        if depth > self.levels {
+            return Ok(());
+        }
+
         self.at = page;
         let (kind, bytes) = pages.read(page)?;
         let expected = if depth == self.tree.depth { LEAF } else { BRANCH };
@@ -305,20 +391,32 @@ impl Walk<'_> {
         if lower < HEADER || lower % 2 != 0 || lower > upper || upper > bytes.len() {
             return fault(format!("invalid free space range {lower}..{upper}"));
         }
+        if !is_packed(&bytes) {
+            return fault("the number, offsets or lengths of the entries are invalid");
+        }
+
+        if kind == BRANCH && depth < self.levels {
+            pages.request_children(&bytes, lower);
+        }
 
         for (number, place) in (HEADER..lower).step_by(2).enumerate() {
             self.at = page;
             let (entry, key) = entry_at(&bytes, upper, number, u16_at(&bytes, place).into())?;
             if kind == LEAF {
-                self.check_order(pages, number, from, key)?;
+                if self.checks_order() {
+                    self.check_order(pages, number, from, key)?;
+                }
+                self.entries += 1;
                 self.value(pages, number, entry, key, found)?;
                 continue;
             }
 
-            let child = u64::from(u32_at(entry, 0)) | u64::from(u16_at(entry, 4)) << 32;
+            let child = child_of(entry);
             // LMDB ignores the first key of a branch page.
             let from = if number == 0 { from } else { key };
-            if number > 0 && self.last.as_deref().is_none_or(|last| !self.ascends(pages, last, key))
+            if number > 0
+                && self.checks_order()
+                && self.last.as_deref().is_none_or(|last| !self.ascends(pages, last, key))
             {
                 return fault(format!("entry {number} is out of order"));
             }
@@ -329,7 +427,7 @@ impl Walk<'_> {
     }
 
     /// Whether `next` sorts after `key`. The free list's keys compare as integers.
-    fn ascends(&self, pages: &Pages, key: &[u8], next: &[u8]) -> bool {
+    fn ascends(&self, pages: &Pages<'_>, key: &[u8], next: &[u8]) -> bool {
         match self.is_free_list(pages) && key.len() == 8 && next.len() == 8 {
             true => u64_at(key, 0) < u64_at(next, 0),
             false => key < next,
@@ -339,7 +437,7 @@ impl Walk<'_> {
     /// Checks that a leaf's key is at least `from` and sorts after the previous key.
     fn check_order(
         &mut self,
-        pages: &Pages,
+        pages: &Pages<'_>,
         number: usize,
         from: &[u8],
         key: &[u8],
@@ -350,13 +448,12 @@ impl Walk<'_> {
             return fault(format!("entry {number} is out of order"));
         }
         self.last = Some(key.to_vec());
-        self.entries += 1;
         Ok(())
     }
 
     fn value(
         &mut self,
-        pages: &mut Pages,
+        pages: &mut Pages<'_>,
         number: usize,
         entry: &[u8],
         key: &[u8],
@@ -399,7 +496,7 @@ impl Walk<'_> {
 
     fn overflow_value(
         &mut self,
-        pages: &mut Pages,
+        pages: &mut Pages<'_>,
         number: usize,
         first: u64,
         bytes: usize,

@@ -30,9 +30,9 @@ impl Seals {
         Seals(Bucket::ALL.map(|bucket| crc32c::crc32c(bucket.name().as_bytes())))
     }
 
+    #[inline]
     pub(super) fn checksum(&self, bucket: Bucket, key: &[u8], value: &[u8]) -> u32 {
-        let key = crc::append(self.0[bucket as usize], key);
-        crc::append(key, value)
+        crc::append_row(self.0[bucket as usize], key, value)
     }
 
     /// Writes a plain value and its checksum to `out`.
@@ -60,6 +60,7 @@ impl Seals {
     }
 
     /// Returns the value and encoding of a sealed row, or `None` if the checksum does not match.
+    #[inline]
     pub(super) fn open_encoded<'v>(
         &self,
         bucket: Bucket,
@@ -87,6 +88,7 @@ impl UnsealedUpTo {
     }
 
     /// Whether a row has no checksum.
+    #[inline]
     pub(super) fn has(&self, bucket: Bucket, key: &[u8]) -> bool {
         bucket.is_append_only() && self.0.as_deref().is_some_and(|last| key <= last)
     }

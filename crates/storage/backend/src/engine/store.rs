@@ -2,7 +2,10 @@
 
 pub(super) mod ahead;
 mod cache;
+mod complete;
 mod compressed;
+mod cursor;
+mod estimate;
 pub(super) mod file;
 pub(super) mod format;
 mod invariants;
@@ -45,6 +48,8 @@ pub(super) const ACTIVE: &[u8] = b"active";
 /// The positions of the two databases that follow the buckets in [`DataFile::databases`].
 pub(super) const LONG: usize = Bucket::ALL.len();
 pub(super) const PIECES: usize = LONG + 1;
+/// The position that stands for [`DataFile::state`], which belongs to no generation.
+pub(super) const STATE: usize = PIECES + 1;
 
 /// The ends of the databases' names in each generation.
 const SUFFIXES: [&str; 2] = ["", "'"];

@@ -1,6 +1,9 @@
 //! Tests of the engine as a whole, and their helpers.
 
+mod missing;
 mod model;
+mod sample;
+mod sweep;
 
 use std::{fs, ops::ControlFlow};
 
@@ -379,7 +382,8 @@ fn locked_memory_grows_with_the_file() {
 fn a_prefetching_scan_returns_the_same_rows() {
     let (_dir, backend) = empty();
     let key = |main: i64| RevisionKey::new(Revision { main, sub: 0 }, main % 7 == 0);
-    let ops = (2..25_000).map(|main| put(Bucket::Revision, &key(main), b"record"));
+    let rows = |main| [Bucket::Key, Bucket::Revision].map(|it| put(it, &key(main), b"record"));
+    let ops = (2..25_000).flat_map(rows);
     backend.commit(&ops.collect::<Vec<_>>()).unwrap();
     let tx = backend.read().unwrap();
     let mut found = Vec::new();

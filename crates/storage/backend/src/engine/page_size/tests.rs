@@ -44,7 +44,7 @@ fn convert(backend: &LmdbBackend) -> usize {
 #[test]
 fn pages_are_large_only_in_a_large_backend_that_fits_into_memory() {
     let from_both = |mib: u64, memory_mib: u64| {
-        let size = Size { logical: mib << 20, in_use: mib << 19, free: 2 << 30, ..Size::default() };
+        let size = Size { logical: mib << 20, in_use: mib << 19, ..Size::default() };
         let large_from = LmdbOptions::default().large_pages_from;
         [small(), large()]
             .map(|page_bytes| wanted(Size { page_bytes, ..size }, memory_mib << 20, large_from))
@@ -55,9 +55,17 @@ fn pages_are_large_only_in_a_large_backend_that_fits_into_memory() {
     assert_eq!(from_both(64, 200), [small(), large()]);
     assert_eq!(from_both(502, 1000), [small(), large()]);
     assert_eq!(from_both(1502, 1000), [small(), small()]);
+}
 
-    // The disk has no space for a conversion of this size.
-    assert_eq!([1000, 9000].map(|memory| from_both(1900, memory)), [[small(), large()]; 2]);
+#[test]
+fn a_conversion_needs_space_for_its_copy_whatever_the_pages_in_use() {
+    let plan = |converted_mib: u64| {
+        let size = Size { in_use: 900 << 20, free: 1 << 30, page_bytes: 4096, ..Size::default() };
+        let estimate = |page_bytes| Ok(if page_bytes == 4096 { 400 } else { converted_mib } << 20);
+        let copy = plan_copy(size, LARGE_PAGE_BYTES, estimate).unwrap();
+        (copy.bytes >> 20, copy.page_bytes)
+    };
+    assert_eq!([600, 700].map(plan), [(600, LARGE_PAGE_BYTES), (400, 4096)]);
 }
 
 #[test]

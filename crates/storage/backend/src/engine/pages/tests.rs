@@ -130,3 +130,32 @@ fn a_scrub_continues_after_an_unreadable_page() {
     }
     assert!(corrupt > 10, "{corrupt}");
 }
+
+#[test]
+fn the_rows_can_be_salvaged_without_one_meta_page_or_the_free_list() {
+    let dir = tempfile::tempdir().unwrap();
+    store(dir.path());
+    let path = dir.path().join("data.mdb");
+    assert!(!can_salvage(&path) && salvage(&path).unwrap().is_empty());
+    let intact = std::fs::read(&path).unwrap();
+    let free_list = Pages::open(&File::open(&path).unwrap()).ok().unwrap().free_list.root as usize;
+
+    let mut rows = [0, 1, free_list].map(|page| {
+        let mut corrupt = intact.clone();
+        corrupt[page * 4096..][..4096].fill(0);
+        std::fs::write(&path, corrupt).unwrap();
+        let open = || LmdbBackend::open(dir.path(), LmdbOptions::default());
+        assert!(open().is_err_and(|error| error.is_corruption()) && can_salvage(&path));
+
+        assert_eq!(salvage(&path).unwrap().len(), 1);
+        assert_eq!(faults(dir.path()), [""; 0]);
+        let backend = open().unwrap();
+        backend.commit(&[put(Bucket::Key, &u64::MAX.to_be_bytes(), b"new")]).unwrap();
+        let mut rows = 0;
+        scrub::scan(&*backend.read().unwrap(), Bucket::Key, &mut |_| rows += 1).unwrap();
+        rows
+    });
+    // One of the meta pages has the state before the deletions.
+    rows[..2].sort_unstable();
+    assert_eq!(rows, [3301, 3601, 3301]);
+}

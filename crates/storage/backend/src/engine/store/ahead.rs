@@ -71,6 +71,12 @@ impl<'t> Ahead<'t> {
     /// Reports that the scan is about to read the value of `key`.
     #[inline]
     pub(in crate::engine) fn reach(&mut self, key: &[u8]) {
+        if self.tree.is_some() {
+            self.request_past(key);
+        }
+    }
+
+    fn request_past(&mut self, key: &[u8]) {
         while let Some(tree) = self.tree.filter(|_| self.mark <= Some(key)) {
             let is_placed = self.mark.is_some() || self.seek(tree, key).is_some();
             let mark = is_placed.then(|| self.request_batch(tree)).flatten();

@@ -20,13 +20,15 @@ use super::{
     DataFile, LmdbRead, SUFFIXES, cache::Cache, format, long, names, pieces, replace, space,
 };
 use crate::{
-    Access, Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size,
+    Access, Backend, Bucket, CopySize, CorruptRow, Error, Op, ReadTx, Size,
     engine::{
         backend::DirLock,
         error::{engine, io},
         limits::{DATABASES_MAX, LARGE_PAGES_FROM_BYTES, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
         lz4::Compressor,
-        page_size, readers,
+        page_size,
+        pages::Outline,
+        readers,
         seal::{Seals, UnsealedUpTo},
     },
 };
@@ -80,6 +82,13 @@ impl DataFile {
     ) -> Result<Arc<DataFile>, Error> {
         let path = dir.join(DATA_NAME);
         let used = fs::metadata(&path).map_or(0, |file| file.len() as usize);
+        // LMDB creates a missing file, and reports one that cannot be opened.
+        if used > 0
+            && let Ok(data) = File::open(&path)
+        {
+            Outline::read(&data, &path)?.check()?;
+        }
+
         let file = DataFile::of(&path, lock, options, used)?;
         // A killed process may have left a commit that is only in the page cache.
         file.env.force_sync().map_err(|error| space::write_error(&path, error))?;
@@ -97,7 +106,7 @@ impl DataFile {
         path: &Path,
         options: LmdbOptions,
     ) -> Result<DataFile, Error> {
-        let created = page_size::create(path, self.wanted_page_bytes(self.size()?));
+        let created = page_size::create(path, self.estimate_copy()?.page_bytes);
         created.map_err(|error| space::write_error(path, error.into()))?;
         let mut file = DataFile::of(path, &self.lock, options, 0)?;
         let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
@@ -254,9 +263,20 @@ impl Backend for Arc<DataFile> {
         self.corruption.take()
     }
 
+    fn check_structure(&self) -> Result<(), Error> {
+        self.check_outline()
+    }
+
     fn check_invariants(&self) -> Checked {
         let _one_writer = self.writer.lock();
         self.view()?.check_invariants()
+    }
+
+    fn estimate_copy(&self) -> Result<CopySize, Error> {
+        let size = self.size()?;
+        let view = self.view()?;
+        let estimate = |page_bytes| view.estimate_copy(page_bytes);
+        page_size::plan_copy(size, self.wanted_page_bytes(size), estimate)
     }
 
     fn size(&self) -> Result<Size, Error> {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use heed::{RoTxn, RwTxn, WithoutTls};
 
-use super::{DataFile, LmdbRead, long, pieces::Head};
+use super::{DataFile, LONG, LmdbRead, long, pieces::Head};
 use crate::{
     Bucket, Error,
     backend::ELEMENT_BYTES,
@@ -149,13 +149,13 @@ impl DataFile {
 }
 
 impl LmdbRead {
-    fn add_up_rows(&self) -> Result<u64, heed::Error> {
+    fn add_up_rows(&self) -> Result<u64, Error> {
         let mut size = 0;
         let mut forgotten = 0;
         for bucket in Bucket::ALL.into_iter().filter(|bucket| is_counted(*bucket)) {
             let mut ahead = self.ahead(bucket as usize);
-            for entry in self.bucket(bucket).iter(&self.txn)? {
-                let (key, row) = entry?;
+            let mut cursor = self.cursor(bucket as usize, bucket, &[])?;
+            while let Some((key, row)) = cursor.next_row()? {
                 ahead.reach(key);
                 self.note_scanned(key);
                 self.note_scanned(row);
@@ -166,8 +166,11 @@ impl LmdbRead {
                     self.forget_pages();
                 }
             }
-            for entry in self.file.long[self.generation].prefix_iter(&self.txn, &[bucket as u8])? {
-                size += long::logical_size_of(bucket, entry?.1);
+
+            let own = [bucket as u8];
+            let mut cursor = self.cursor(LONG, bucket, &own)?;
+            while let Some((_, row)) = cursor.next_row()?.filter(|(key, _)| key.starts_with(&own)) {
+                size += long::logical_size_of(bucket, row);
             }
         }
         self.forget_pages();

@@ -82,20 +82,24 @@ impl DataFile {
 impl LmdbRead {
     pub(super) fn get_long(&self, bucket: Bucket, key: &[u8]) -> Result<Option<&[u8]>, Error> {
         debug_assert!(is_long(key), "a short key is read from its bucket");
-        let row = self.file.long[self.generation].get(&self.txn, &lmdb_key(bucket, key));
-        let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
+        let row = self.find(LONG, bucket, &lmdb_key(bucket, key))?;
         row.map(|row| self.open_long(bucket, key, row).map(|(_, value)| value)).transpose()
     }
 
     /// Returns the rows with long keys from `from` on, sorted by key.
     pub(super) fn scan_long(&self, bucket: Bucket, from: &[u8]) -> Result<Vec<Row<'_>>, Error> {
-        let failed = |error| self.file.read_error(bucket, from, error);
+        // A whole scan passes the rows of all buckets, because only their total is recorded.
+        let is_whole = from.is_empty();
+        let own = [bucket as u8];
+        let mut cursor = self.cursor(LONG, bucket, if is_whole { &[] } else { &own })?;
+
         let mut rows = Vec::new();
-        for entry in self.file.long[self.generation]
-            .prefix_iter(&self.txn, &[bucket as u8])
-            .map_err(failed)?
-        {
-            let (lmdb_key, row) = entry.map_err(failed)?;
+        while let Some((lmdb_key, row)) = cursor.next_row()? {
+            match lmdb_key.first().and_then(|number| Bucket::ALL.get(usize::from(*number))) {
+                Some(other) if *other != bucket && is_whole => continue,
+                Some(other) if *other != bucket => break,
+                _ => {}
+            }
             let (key, value) = self.open_long(bucket, lmdb_key, row)?;
             if key >= from {
                 rows.push((key, value));

@@ -39,7 +39,17 @@ pub(super) struct Scanned {
 
 impl LmdbRead {
     /// Records mapped bytes for [`LmdbRead::forget_pages`].
+    #[inline]
     pub(super) fn note_scanned(&self, bytes: &[u8]) {
+        let last = self.scanned.borrow().last;
+        let is_in_last = |byte: *const u8| Some(byte.addr() / REGION_BYTES) == last;
+        if !is_in_last(bytes.as_ptr()) || !is_in_last(bytes.as_ptr_range().end) {
+            self.note_regions(bytes);
+        }
+    }
+
+    #[cold]
+    fn note_regions(&self, bytes: &[u8]) {
         let start = bytes.as_ptr().addr();
         let mut scanned = self.scanned.borrow_mut();
         for region in start / REGION_BYTES..(start + bytes.len()).div_ceil(REGION_BYTES) {

@@ -5,7 +5,7 @@
 
 use heed::{Database, RoTxn, WithoutTls, types::Bytes};
 
-use super::{DataFile, SUFFIXES, format::FORMAT_KEY, logical, long, pieces};
+use super::{ACTIVE, DataFile, LmdbRead, SUFFIXES, format::FORMAT_KEY, logical, long, pieces};
 use crate::{
     Bucket, Error,
     engine::{error::engine, seal::PLAIN_KEYS},
@@ -50,6 +50,25 @@ impl DataFile {
             return Err(Error::Corrupt { bucket: STATE, what });
         }
         Ok(())
+    }
+}
+
+impl LmdbRead {
+    /// Fails if the record of the active generation has been lost since the file was opened. That
+    /// selects generation 0, in which every bucket would look empty.
+    pub(super) fn check_generation(&self, bucket: Bucket) -> Result<(), Error> {
+        if self.generation != 0 {
+            return Ok(());
+        }
+
+        self.cursor(super::STATE, bucket, &[])?;
+        if self.file.state.get(&self.txn, ACTIVE).map_err(engine)? == Some(&[0]) {
+            return Ok(());
+        }
+        match self.file.check_active(&self.txn) {
+            Err(error) if error.is_corruption() => Err(self.incomplete(bucket)),
+            checked => checked,
+        }
     }
 }
 

@@ -10,15 +10,15 @@
 //! backend to format 3, which a build for format 2 refuses to open.
 //!
 //! The key of a piece does not contain the length of the row key. A range from the first to the
-//! last piece of `team1` therefore also contains the pieces of `team10`. Use [`pieces_of`] to find
-//! the pieces of one row.
+//! last piece of `team1` therefore also contains the pieces of `team10`. Use [`is_foreign`] to
+//! tell them apart.
 
 use std::{borrow::Cow, ops::Bound};
 
 use heed::{Database, MdbError, PutFlags, RoTxn, RwTxn, WithoutTls, types::Bytes};
 use mutants::{Mutant, is_on};
 
-use super::{DataFile, LmdbRead, format, long::SHORT_BYTES_MAX};
+use super::{DataFile, LmdbRead, PIECES, format, long::SHORT_BYTES_MAX};
 use crate::{
     Bucket, Error,
     engine::{
@@ -131,14 +131,16 @@ fn pieces_of<'t>(
     let first = lmdb_key(bucket, key, 0);
     let last = lmdb_key(bucket, key, u32::MAX);
     let range = pieces.range(txn, &between(&first, &last))?;
-    let length = first.len();
-    let is_foreign =
-        move |lmdb_key: &[u8]| lmdb_key.len() != length && !is_on(Mutant::PiecesOfLongerKeys);
-    Ok(range.filter(move |entry| !matches!(entry, Ok((lmdb_key, _)) if is_foreign(lmdb_key))))
+    Ok(range.filter(move |entry| !matches!(entry, Ok((found, _)) if is_foreign(found, &first))))
+}
+
+/// Whether a key in the range of a row's pieces, which begins at `first`, is that of another row.
+fn is_foreign(lmdb_key: &[u8], first: &[u8]) -> bool {
+    lmdb_key.len() != first.len() && !is_on(Mutant::PiecesOfLongerKeys)
 }
 
 /// Appends a row. Returns false if its key does not sort after the last one.
-pub(super) fn append(
+pub(in crate::engine) fn append(
     database: Database<Bytes, Bytes>,
     txn: &mut RwTxn<'_>,
     key: &[u8],
@@ -184,6 +186,7 @@ impl DataFile {
 
 impl LmdbRead {
     /// Verifies a row and returns its value, decompressed and reassembled if necessary.
+    #[inline(always)]
     pub(in crate::engine) fn open<'v>(
         &self,
         bucket: Bucket,
@@ -193,27 +196,40 @@ impl LmdbRead {
         if self.plain.has(bucket, key) {
             return Ok(Cow::Borrowed(row));
         }
-        let seals = &self.file.seals;
-        let value = match seals.open_encoded(bucket, key, row) {
-            Some((value, Encoding::Plain)) => return Ok(Cow::Borrowed(value)),
-            Some((value, Encoding::Compressed)) => lz4::decompress(value),
-            None => match Head::open(seals, bucket, key, row) {
+        match self.file.seals.open_encoded(bucket, key, row) {
+            Some((value, Encoding::Plain)) => Ok(Cow::Borrowed(value)),
+            opened => self.unpack(bucket, key, row, opened.map(|it| it.0)).map(Cow::Owned),
+        }
+    }
+
+    /// Returns the value of a row that is `compressed`, or else in pieces.
+    fn unpack(
+        &self,
+        bucket: Bucket,
+        key: &[u8],
+        row: &[u8],
+        compressed: Option<&[u8]>,
+    ) -> Result<Vec<u8>, Error> {
+        let value = match compressed {
+            Some(value) => lz4::decompress(value),
+            None => match Head::open(&self.file.seals, bucket, key, row) {
                 Some(head) => self.assemble(bucket, key, head)?,
                 None => None,
             },
         };
-        value.map(Cow::Owned).ok_or_else(|| self.file.corruption.add(bucket, key))
+        value.ok_or_else(|| self.file.corruption.add(bucket, key))
     }
 
     /// Reassembles a value. Returns `None` if its pieces are corrupt.
     fn assemble(&self, bucket: Bucket, key: &[u8], head: Head) -> Result<Option<Vec<u8>>, Error> {
-        let failed = |error| self.file.read_error(bucket, key, error);
+        let [first, last] = [0, u32::MAX].map(|number| lmdb_key(bucket, key, number));
+        let mut cursor = self.cursor(PIECES, bucket, &first)?;
         let bytes = head.bytes as usize;
         let mut value = Vec::with_capacity(bytes);
-        for entry in pieces_of(self.file.pieces[self.generation], &self.txn, (bucket, key))
-            .map_err(failed)?
-        {
-            let (_, piece) = entry.map_err(failed)?;
+        while let Some((found, piece)) = cursor.next_row()?.filter(|(found, _)| **found <= *last) {
+            if is_foreign(found, &first) {
+                continue;
+            }
             self.note_scanned(piece);
             if value.len() + piece.len() > bytes {
                 return Ok(None);

@@ -1,16 +1,16 @@
 //! Finds the pages of rows without touching them, which LMDB's API cannot do.
 //!
-//! The results are only hints. A page that does not look as expected ends a walk, and LMDB reports
-//! it when it gets there.
+//! For readahead, the results are only hints, and a page that does not look as expected ends a
+//! walk. A scan (`cursor`) reports it when it gets there.
 
 use std::ops::Range;
 
-use super::{LmdbRead, long, pieces};
+use super::{LONG, LmdbRead, PIECES, STATE, SUFFIXES, long, names, pieces};
 use crate::{
     Bucket,
     engine::layout::{
-        BRANCH, DEPTH, DEPTH_MAX, ENTRY, HEADER, IS_OVERFLOW, KIND, LEAF, OFFSETS_END, ROOT, TREE,
-        u16_at, u32_at, u64_at,
+        BRANCH, DEPTH, DEPTH_MAX, ENTRY, HEADER, IS_OVERFLOW, KIND, LEAF, OFFSETS_END, ROOT, ROWS,
+        TREE, is_packed, u16_at, u32_at, u64_at,
     },
 };
 
@@ -27,18 +27,26 @@ pub(super) struct Tree<'t> {
     pub(super) root: u64,
     /// The number of levels, including the leaves.
     pub(super) depth: usize,
+    pub(super) rows: u64,
 }
 
 impl LmdbRead {
     /// Returns the tree at a position of `DataFile::databases`, unless it is empty.
     pub(super) fn tree(&self, database: usize) -> Option<Tree<'_>> {
-        let names = Bucket::ALL.map(Bucket::name).into_iter();
-        let name = names.chain([long::NAMES[0], pieces::NAMES[0]]).nth(database)?;
-        let name = [name, super::SUFFIXES[self.generation]].concat();
+        self.recorded_tree(database).filter(|tree| tree.depth > 0 && self.map.is_located())
+    }
+
+    /// Returns a tree that may be empty, unless its record is corrupt.
+    pub(super) fn recorded_tree(&self, database: usize) -> Option<Tree<'_>> {
+        let name = match database {
+            LONG => long::NAMES[self.generation],
+            PIECES => pieces::NAMES[self.generation],
+            STATE => names::STATE,
+            bucket => &[Bucket::ALL[bucket].name(), SUFFIXES[self.generation]].concat(),
+        };
         let record = self.file.main.get(&self.txn, name.as_bytes()).ok()??.get(..TREE)?;
-        let depth = Some(u16_at(record, DEPTH)).filter(|depth| (1..=DEPTH_MAX).contains(depth))?;
-        let root = u64_at(record, ROOT);
-        self.map.is_located().then_some(Tree { view: self, root, depth: depth.into() })
+        let depth = Some(u16_at(record, DEPTH)).filter(|depth| *depth <= DEPTH_MAX)?.into();
+        Some(Tree { view: self, root: u64_at(record, ROOT), depth, rows: u64_at(record, ROWS) })
     }
 }
 
@@ -54,6 +62,20 @@ impl<'t> Tree<'t> {
         }
         let first = u64::from_le_bytes(*entry.rest.first_chunk()?);
         self.pages(first, HEADER + entry.value_bytes().min(VALUE_BYTES_MAX))
+    }
+
+    /// Returns the value of a leaf's entry without touching it, unless the entry is corrupt.
+    #[inline]
+    pub(super) fn value(&self, entry: Entry<'t>) -> Option<&'t [u8]> {
+        let bytes = entry.value_bytes();
+        match u16_at(entry.header, 4) {
+            0 => entry.rest.get(..bytes),
+            IS_OVERFLOW => {
+                let first = u64::from_le_bytes(*entry.rest.first_chunk()?);
+                self.view.page(&self.pages(first, HEADER + bytes)?)?.get(HEADER..HEADER + bytes)
+            }
+            _ => None,
+        }
     }
 
     fn pages(&self, first: u64, bytes: usize) -> Option<Extent> {
@@ -72,6 +94,16 @@ impl<'t> Tree<'t> {
         let kind = if level == 1 { LEAF } else { BRANCH };
         let offsets = bytes.get(HEADER..u16_at(bytes, OFFSETS_END).into())?.as_chunks().0;
         (u16_at(bytes, KIND) & (BRANCH | LEAF) == kind).then_some(Node { bytes, offsets })
+    }
+
+    /// Works like [`Tree::node`], and verifies the page's header and the places of its entries.
+    pub(super) fn checked_node(&self, page: u64, level: usize) -> Option<Node<'t>> {
+        self.node(page, level).filter(|Node { bytes, .. }| {
+            level > 0
+                && u64_at(bytes, 0) == page
+                && matches!(u16_at(bytes, KIND), BRANCH | LEAF)
+                && is_packed(bytes)
+        })
     }
 }
 
@@ -98,6 +130,16 @@ impl<'t> Node<'t> {
         self
     }
 
+    pub(super) fn is_at_start(&self) -> bool {
+        HEADER + size_of_val(self.offsets) == usize::from(u16_at(self.bytes, OFFSETS_END))
+    }
+
+    /// Returns the first and the last of the remaining keys.
+    pub(super) fn outer_keys(&self) -> Option<[&'t [u8]; 2]> {
+        Some([self.entry(*self.offsets.first()?)?.key, self.entry(*self.offsets.last()?)?.key])
+    }
+
+    #[inline]
     fn entry(&self, offset: [u8; 2]) -> Option<Entry<'t>> {
         let (header, rest) =
             self.bytes.get(u16::from_le_bytes(offset).into()..)?.split_first_chunk()?;
@@ -109,6 +151,7 @@ impl<'t> Node<'t> {
 impl<'t> Iterator for Node<'t> {
     type Item = Entry<'t>;
 
+    #[inline]
     fn next(&mut self) -> Option<Entry<'t>> {
         let offset = self.offsets.split_off_first()?;
         self.entry(*offset)
@@ -128,6 +171,7 @@ impl Entry<'_> {
         u64::from(u32_at(self.header, 0)) | u64::from(u16_at(self.header, 4)) << 32
     }
 
+    #[inline]
     pub(super) fn value_bytes(self) -> usize {
         u32_at(self.header, 0) as usize
     }

@@ -1,6 +1,6 @@
 //! Implements [`ReadTx`] on an LMDB read transaction.
 
-use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
+use std::{borrow::Cow, sync::atomic::Ordering};
 
 use super::{
     LmdbRead, PIECES,
@@ -22,19 +22,14 @@ impl ReadTx for LmdbRead {
         if long::is_long(key) {
             return Ok(self.get_long(bucket, key)?.map(Cow::Borrowed));
         }
-        let row = self.bucket(bucket).get(&self.txn, key);
-        let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
-        row.map(|row| self.open(bucket, key, row)).transpose()
+        self.find(bucket as usize, bucket, key)?.map(|row| self.open(bucket, key, row)).transpose()
     }
 
     fn get_stored(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored<'_>>, Error> {
         if key.is_empty() || long::is_long(key) || self.plain.has(bucket, key) {
             return Ok(self.get(bucket, key)?.map(Stored::Plain));
         }
-        let row = self.bucket(bucket).get(&self.txn, key);
-        let Some(row) = row.map_err(|error| self.file.read_error(bucket, key, error))? else {
-            return Ok(None);
-        };
+        let Some(row) = self.find(bucket as usize, bucket, key)? else { return Ok(None) };
         let whole = match self.file.seals.open_encoded(bucket, key, row) {
             Some((value, Encoding::Plain)) => Some(Stored::Plain(Cow::Borrowed(value))),
             Some((value, Encoding::Compressed)) => {
@@ -48,8 +43,7 @@ impl ReadTx for LmdbRead {
 
     fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Error> {
         if !key.is_empty() && !long::is_long(key) && !self.plain.has(bucket, key) {
-            let row = self.bucket(bucket).get(&self.txn, key);
-            let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
+            let row = self.find(bucket as usize, bucket, key)?;
             let seals = &self.file.seals;
             let length = row.and_then(|row| match seals.open_encoded(bucket, key, row) {
                 Some((value, Encoding::Plain)) => Some(value.len()),
@@ -67,15 +61,24 @@ impl ReadTx for LmdbRead {
         self.scan_with(self.ahead(bucket as usize), bucket, from, visit)
     }
 
+    fn scan_few(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
+        self.scan_with(Ahead::new(None), bucket, from, visit)
+    }
+
     fn scan_revisions(
         &self,
         bucket: Bucket,
         from: i64,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
+        self.compare_counts()?;
         // With large values, the kernel's readahead would load the whole file for the 1% that is
         // needed.
         self.scan_with(Ahead::new(self.tree(bucket as usize)), bucket, &start_of(from), visit)
+    }
+
+    fn compare_revisions(&self, from: &[u8], last: Option<&[u8]>) -> Result<(), Error> {
+        self.compare_keys(from, last)
     }
 
     fn count_revisions(&self) -> Result<u64, Error> {
@@ -104,6 +107,24 @@ impl ReadTx for LmdbRead {
 }
 
 impl LmdbRead {
+    /// Looks up a stored row at a position of `DataFile::databases`.
+    pub(super) fn find(
+        &self,
+        database: usize,
+        bucket: Bucket,
+        key: &[u8],
+    ) -> Result<Option<&[u8]>, Error> {
+        let rows = self.file.databases(self.generation).nth(database).expect("a valid position");
+        let row = rows.get(&self.txn, key);
+        let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
+        // An absent row has no checksum, so the pages that lead to its place are verified.
+        if row.is_none() {
+            self.cursor(database, bucket, key)?;
+            self.check_generation(bucket)?;
+        }
+        Ok(row)
+    }
+
     fn scan_with(
         &self,
         mut ahead: Ahead<'_>,
@@ -113,16 +134,11 @@ impl LmdbRead {
     ) -> Result<(), Error> {
         let mut pieces = self.ahead(PIECES);
         let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
-        let failed = |error| self.file.read_error(bucket, from, error);
-
-        // LMDB can seek only to a prefix of a long key, so the loop skips the rows before `from`.
-        let start = &from[..from.len().min(long::SHORT_BYTES_MAX)];
-        let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
-        let entries = self.bucket(bucket).range(&self.txn, &(start, Bound::Unbounded));
+        let mut cursor = self.cursor(bucket as usize, bucket, from)?;
+        self.check_generation(bucket)?;
 
         let mut previous = None;
-        for entry in entries.map_err(failed)? {
-            let (key, row) = entry.map_err(failed)?;
+        while let Some((key, row)) = cursor.next_row()? {
             self.note_scanned(key);
             self.note_scanned(row);
             match previous {
@@ -137,7 +153,8 @@ impl LmdbRead {
             prefetch_next_leaf(key, row, self.file.page_bytes);
             self.reach_pieces(&mut pieces, bucket, key, row);
 
-            while let Some((key, value)) = long.next_if(|(long, _)| *long < key) {
+            while let Some((key, value)) = long.peek().copied().filter(|(long, _)| *long < key) {
+                long.next();
                 if visit(key, value).is_break() {
                     return Ok(());
                 }
