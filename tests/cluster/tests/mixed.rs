@@ -1,13 +1,14 @@
 //! Tests an oxetcd member that joins two members of a real etcd, as a follower and as their leader.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, patiently},
     measure,
-    requests::{delete_request, put_op, put_request, success},
+    requests::{delete, delete_request, put_op, put_request, success},
 };
+use rand::{Rng, SeedableRng, rngs::StdRng};
 
 /// The slot of the oxetcd member.
 const OURS: usize = 2;
@@ -81,6 +82,75 @@ fn a_member_leads_etcd_changes_its_membership_and_is_succeeded_by_it() -> Result
         cluster.start(OURS).await?;
         expect(cluster, "leader", Some("killed")).await
     })
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_hashes_of_compactions_equal_etcds_over_a_drawn_history() -> Result<()> {
+    with_joined(async |cluster| {
+        let rng = &mut StdRng::seed_from_u64(1);
+        cluster.make_leader(0, READY_LIMIT).await?;
+        write_drawn(cluster, rng, 60).await?;
+
+        for epoch in 0..3 {
+            match epoch {
+                1 => cluster.restart(OURS).await?,
+                2 => send_snapshot(cluster, 0, OURS).await?,
+                _ => {}
+            }
+            let compared = compare_compactions(cluster, rng).await;
+            compared.with_context(|| format!("epoch {epoch}"))?;
+        }
+        Ok(())
+    })
+}
+
+/// Writes transactions with neighbouring or scattered keys, and returns the last revision.
+async fn write_drawn(cluster: &Cluster, rng: &mut StdRng, transactions: usize) -> Result<i64> {
+    const KEYS: usize = 5003;
+    let name = |number: usize| format!("drawn/{:04}", number % KEYS);
+    let mut connection = cluster.connection(0);
+    let mut revision = 0;
+    for _ in 0..transactions {
+        let first = rng.random_range(0..KEYS);
+        let stride = if rng.random() { 1 } else { rng.random_range(1..KEYS) };
+        let mut ops = vec![put_op(put_request("hot", ""))];
+        for key in (0..rng.random_range(0..128)).map(|at| name(first + at * stride)) {
+            let bytes = if rng.random_bool(0.005) { 20_000 } else { rng.random_range(0..600) };
+            ops.push(match rng.random_bool(0.15) {
+                true => delete(&key, ""),
+                false => put_op(put_request(&key, vec![rng.random::<u8>(); bytes])),
+            });
+        }
+        let response = connection.kv.txn(success(ops)).await?.into_inner();
+        revision = response.header.unwrap_or_default().revision;
+    }
+    Ok(revision)
+}
+
+/// Compacts several times with a defragmentation in between, and then compares the hashes. A member
+/// reads the rows again only for the last, so it returns the others as it has derived them.
+async fn compare_compactions(cluster: &Cluster, rng: &mut StdRng) -> Result<()> {
+    let mut etcd = cluster.connection(0);
+    let mut ours = cluster.connection(OURS);
+    let mut revisions = Vec::new();
+    for round in 0..8 {
+        let revision = write_drawn(cluster, rng, 3).await? - rng.random_range(0..3);
+        etcd.kv.compact(pb::CompactionRequest { revision, physical: true }).await?;
+        revisions.push(revision);
+        // A member that fell far behind would get a snapshot, and miss compactions.
+        cluster.get_patiently(OURS, "hot").await?;
+        if round == 3 {
+            ours.maintenance.defragment(pb::DefragmentRequest {}).await?;
+        }
+    }
+
+    for revision in revisions {
+        let responses = [etcd.hash_kv(revision).await?, ours.hash_kv(revision).await?];
+        let [expected, found] = responses.map(|it| (it.compact_revision, it.hash));
+        ensure!(found == expected, "at {revision}: {found:?} instead of {expected:?}");
+    }
+    Ok(())
 }
 
 /// Checks a linearizable read on every running member, and that their hashes are equal.

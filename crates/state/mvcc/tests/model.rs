@@ -5,6 +5,7 @@
 
 mod age;
 mod checkpoints;
+mod hashes;
 mod large;
 mod naive;
 mod sizes;

@@ -113,7 +113,7 @@ impl<'a> Entry<'a> {
     }
 
     #[inline]
-    pub(super) fn main(&self) -> i64 {
+    pub(crate) fn main(&self) -> i64 {
         self.get(MAIN) as i64
     }
 

@@ -23,6 +23,9 @@ pub(crate) enum Wanted {
     LiveSince(i64),
     /// The keys with older versions or a tombstone.
     Stale,
+    /// The keys that were put or deleted after this main revision, above which nothing may have
+    /// been pruned. Such a key is stale, or was created since.
+    ChangedAfter(i64),
 }
 
 impl Wanted {
@@ -34,6 +37,7 @@ impl Wanted {
             Wanted::All => true,
             Wanted::LiveSince(main) => chunk.live > 0 || chunk.changed > main,
             Wanted::Stale => chunk.stale > 0,
+            Wanted::ChangedAfter(main) => chunk.stale > 0 || chunk.changed > main,
         }
     }
 }

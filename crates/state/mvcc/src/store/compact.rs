@@ -28,7 +28,7 @@ pub(super) use self::round::Removed;
 use self::round::Selection;
 use super::{
     Store,
-    hash::{HashKv, Hasher, Kept, REMEMBERED_MAX},
+    hash::{Pass, PassStep, REMEMBERED_MAX, Survey},
 };
 use crate::{ReadError, checkpoint::removals};
 
@@ -36,7 +36,7 @@ use crate::{ReadError, checkpoint::removals};
 const LOCKS_MAX: usize = 16;
 /// The pieces of the index that a step walks to select the revisions to hash. That takes about as
 /// long as hashing a default batch.
-const KEEP_PIECES: usize = 8;
+const SURVEY_PIECES: usize = 8;
 /// The most compactions that can wait, which is the number of hashes that are kept. Beyond that the
 /// oldest is dropped, because the next one removes the same versions.
 const WAITING_MAX: usize = REMEMBERED_MAX;
@@ -100,15 +100,19 @@ enum Progress {
 
 enum Phase {
     /// Selecting the revisions to hash.
-    Keep(Kept),
-    /// Hashing, with the revision at which to continue.
-    Hash(Hasher, Revision),
+    Survey(Box<Survey>),
+    Hash(Box<Pass>),
     /// Selecting the versions of a round, which begins with the first step.
     Select(Option<Selection>),
     /// Removing the versions below `end` from the index, from the key `from` on.
-    Prune { from: Bytes, end: Revision },
+    Prune {
+        from: Bytes,
+        end: Revision,
+    },
     /// Deleting their rows.
-    Delete { is_last_round: bool },
+    Delete {
+        is_last_round: bool,
+    },
 }
 
 impl State {
@@ -258,11 +262,14 @@ impl Store {
     ) -> Result<Progress, Error> {
         let revision = job.request.revision;
         Ok(match &mut job.phase {
-            Phase::Keep(kept) => match (0..KEEP_PIECES).any(|_| kept.step(&self.index)) {
-                true => Progress::Next(Phase::Hash(kept.hasher(), Revision::default())),
-                false => Progress::Continue,
-            },
-            Phase::Hash(hasher, from) => self.hash_phase(hasher, from, batch_limit)?,
+            Phase::Survey(survey) => {
+                if !(0..SURVEY_PIECES).any(|_| survey.step(&self.index)) {
+                    return Ok(Progress::Continue);
+                }
+                let pass = Pass::new(std::mem::take(survey), batch_limit);
+                Progress::Next(Phase::Hash(Box::new(pass)))
+            }
+            Phase::Hash(pass) => self.hash_phase(pass, job.request, batch_limit)?,
 
             Phase::Select(selection) => {
                 let begin = || Selection::new(&self.index.read(), revision, batch_limit);
@@ -293,36 +300,37 @@ impl Store {
         })
     }
 
-    fn hash_phase(
-        &self,
-        hasher: &mut Hasher,
-        from: &mut Revision,
-        batch_limit: usize,
-    ) -> Result<Progress, Error> {
-        let hash = match self.hash_step(hasher, *from, batch_limit) {
-            Ok(Some(next)) => {
-                *from = next;
-                return Ok(Progress::Continue);
-            }
-            Ok(None) => Some(hasher.finish()),
-            // The compaction continues without a hash, because it may remove the corrupt row.
-            Err(error) if error.is_corruption() => None,
-            Err(error) => return Err(error),
-        };
-
-        self.end_hash(hash);
-        Ok(Progress::Next(Phase::Select(None)))
+    fn first_phase(&self, request: Request) -> Phase {
+        let mut hashes = self.hashes.lock();
+        if request.hashed {
+            return Phase::Survey(Box::new(hashes.survey(request.revision, request.previous)));
+        }
+        hashes.forget_spans();
+        Phase::Select(None)
     }
 
-    /// Stores the running compaction's hash, and then marks it as no longer pending. `hash_kv`
-    /// checks in the opposite order, so it always sees one or the other.
-    fn end_hash(&self, hash: Option<HashKv>) {
-        if let Some(hash) = hash {
-            self.remember_hash(hash);
+    fn hash_phase(
+        &self,
+        pass: &mut Pass,
+        request: Request,
+        batch_limit: usize,
+    ) -> Result<Progress, Error> {
+        match pass.step(self, batch_limit) {
+            Ok(PassStep::More) => return Ok(Progress::Continue),
+            // This pass has taken the spans, so the next reads all rows.
+            Ok(PassStep::Outdated) => return Ok(Progress::Next(self.first_phase(request))),
+            Ok(PassStep::Done) => {}
+            // The compaction continues without a hash, because it may remove the corrupt row.
+            Err(error) if error.is_corruption() => {}
+            Err(error) => return Err(error),
         }
+
+        // The hash is stored before it stops being pending. `hash_kv` checks in the opposite order,
+        // so it always sees one or the other.
         if let Some(running) = &mut self.compaction.queue.lock().running {
             running.hashed = false;
         }
+        Ok(Progress::Next(Phase::Select(None)))
     }
 
     /// Starts the next compaction once its `scheduledCompactRev` is committed and no pin blocks it.
@@ -345,11 +353,8 @@ impl Store {
         }
         queue.running = queue.waiting.pop_front();
         self.pins.oldest.fetch_max(request.revision, Ordering::SeqCst);
-        let phase = match request.hashed {
-            true => Phase::Keep(Kept::of_compaction(request.revision, request.previous)),
-            false => Phase::Select(None),
-        };
-        Ok(Some(Job { request, phase, steps: 0 }))
+        drop(queue);
+        Ok(Some(Job { request, phase: self.first_phase(request), steps: 0 }))
     }
 
     /// Removes the round's versions from the index, starting at the key `from`, which it advances.

@@ -4,7 +4,13 @@
 //! order. It covers every revision above the compact revision, up to the requested one. At or below
 //! the compact revision, it covers only the versions that are still the newest of their key at the
 //! requested revision. A compaction (see `compact`) computes its hash with the previous compact
-//! revision. The newest of those hashes are cached and returned unchanged.
+//! revision, and reads little more than what has changed since ([`pass`]). The newest of those
+//! hashes are [`remembered`].
+
+mod pass;
+mod remembered;
+mod spans;
+mod survey;
 
 use std::{iter::Peekable, ops::ControlFlow, sync::atomic::Ordering};
 
@@ -18,6 +24,11 @@ use backend::{
 };
 use parking_lot::RwLock;
 
+pub(super) use self::{
+    pass::{Pass, PassStep},
+    remembered::Hashes,
+    survey::Survey,
+};
 use super::{PIECE_KEYS, Store};
 use crate::{
     ReadError,
@@ -28,7 +39,6 @@ use crate::{
 
 /// The number of compaction hashes that are cached.
 pub(super) const REMEMBERED_MAX: usize = thresholds::COMPACTIONS_REMEMBERED;
-const STEP_BYTES_MAX: usize = thresholds::HASH_STEP_BYTES;
 const INVALID_KEY: Error = Error::Corrupt { bucket: "key", what: "a key is not a valid revision" };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,8 +58,8 @@ impl Store {
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, ReadError> {
         loop {
             let previous = self.hashes_from(revision);
-            if let Some(hash) = self.hashes.lock().iter().find(|hash| hash.revision == revision) {
-                return Ok(*hash);
+            if let Some(hash) = self.remembered_hash(revision)? {
+                return Ok(hash);
             }
 
             let generation = self.generations.now();
@@ -94,23 +104,10 @@ impl Store {
         is_undisturbed.then(|| kept.hasher())
     }
 
-    /// Sets whether compactions compute the hash at their revision, as etcd's do. That reads every
-    /// value up to the revision. It is on by default.
+    /// Sets whether compactions compute the hash at their revision, as etcd's do. It is on by
+    /// default.
     pub fn hash_compactions(&self, on: bool) {
         self.hash_compactions.store(on, Ordering::Relaxed);
-    }
-
-    /// Returns the hashes of the last compactions in revision order.
-    pub fn compaction_hashes(&self) -> Vec<HashKv> {
-        self.hashes.lock().clone()
-    }
-
-    pub(super) fn remember_hash(&self, hash: HashKv) {
-        let mut hashes = self.hashes.lock();
-        hashes.push(hash);
-        hashes.sort_by_key(|hash| hash.revision);
-        let excess = hashes.len().saturating_sub(REMEMBERED_MAX);
-        hashes.drain(..excess);
     }
 
     /// Returns `None` if a compaction or a replacement has interfered.
@@ -131,7 +128,7 @@ impl Store {
             return Ok(None);
         }
 
-        let newest = Store::scan(&*tx, &mut hasher, Revision::default(), &mut |_| false)?;
+        let newest = hasher.scan(&*tx, at)?;
         drop(tx);
 
         let unscanned = newest.main + 1..=at;
@@ -144,59 +141,28 @@ impl Store {
         }
         Ok(Some(hasher.finish()))
     }
+}
 
-    /// Hashes the next rows for a compaction. Returns the revision at which to continue.
-    pub(super) fn hash_step(
-        &self,
-        hasher: &mut Hasher,
-        from: Revision,
-        entries_max: usize,
-    ) -> Result<Option<Revision>, Error> {
-        let mut entries = 0;
-        let mut bytes = 0;
-        let tx = self.backend.read()?;
-        let newest = Store::scan(&*tx, hasher, from, &mut |entry_bytes| {
-            entries += 1;
-            bytes += entry_bytes;
-            entries >= entries_max || bytes >= STEP_BYTES_MAX
-        })?;
-        let full = entries >= entries_max || bytes >= STEP_BYTES_MAX;
-        Ok(full.then(|| Revision { main: newest.main, sub: newest.sub + 1 }))
-    }
+/// Returns the hash of no rows.
+fn empty_hash() -> u32 {
+    crc32c::crc32c(Bucket::Key.name().as_bytes())
+}
 
-    /// Hashes rows from revision `from` until `enough`, which gets the size of each row, returns
-    /// true. Returns the last revision hashed.
-    fn scan(
-        tx: &dyn ReadTx,
-        hasher: &mut Hasher,
-        from: Revision,
-        enough: &mut dyn FnMut(usize) -> bool,
-    ) -> Result<Revision, Error> {
-        let mut newest = from;
-        let mut intact = true;
-        tx.scan_with_digests(&RevisionKey::new(from, false), &mut |stored, value| {
-            let Some((revision, _)) = key::decode(stored) else {
-                intact = false;
-                return ControlFlow::Break(());
-            };
-            if revision.main > hasher.at {
-                return ControlFlow::Break(());
-            }
-            hasher.add(revision, stored, value);
-            newest = revision;
-            match enough(stored.len() + value.bytes()) {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
-            }
-        })?;
-        if intact { Ok(newest) } else { Err(INVALID_KEY) }
+/// Consumes the `selected` revisions up to `revision`, and returns whether it is one of them.
+#[inline]
+fn advance_to(selected: &mut Peekable<Merge>, revision: Revision) -> bool {
+    while selected.peek().is_some_and(|next| *next <= revision) {
+        if selected.next() == Some(revision) {
+            return true;
+        }
     }
+    false
 }
 
 /// Selects, in steps, the revisions at or below the compact revision that are hashed. Those are the
 /// newest version of each key at `at`. If no key exists at `at`, they are the versions that the
 /// compaction has kept.
-pub(super) struct Kept {
+struct Kept {
     at: i64,
     compacted: i64,
     /// Whether a key that is deleted at `at` counts as existing. It does in a compaction's hash.
@@ -210,7 +176,7 @@ pub(super) struct Kept {
 
 impl Kept {
     /// Creates the selection for a hash at `at` of a store whose compact revision is `compacted`.
-    pub(super) fn new(at: i64, compacted: i64) -> Kept {
+    fn new(at: i64, compacted: i64) -> Kept {
         Kept {
             at,
             compacted,
@@ -223,12 +189,12 @@ impl Kept {
     }
 
     /// Creates the selection for the hash of a compaction at `at` that follows one at `previous`.
-    pub(super) fn of_compaction(at: i64, previous: i64) -> Kept {
+    fn of_compaction(at: i64, previous: i64) -> Kept {
         Kept { counts_deletes: true, ..Kept::new(at, previous) }
     }
 
     /// Walks the next piece of the index, and returns whether it was the last.
-    pub(super) fn step(&mut self, index: &RwLock<Index>) -> bool {
+    fn step(&mut self, index: &RwLock<Index>) -> bool {
         let Some(bounds) = self.rest.take() else { return true };
         let oldest = if self.compacted < 0 { self.at } else { self.at.min(self.compacted) };
         // The keys that were deleted in that revision matter too.
@@ -256,7 +222,7 @@ impl Kept {
         self.rest.is_none()
     }
 
-    pub(super) fn hasher(&mut self) -> Hasher {
+    fn hasher(&mut self) -> Hasher {
         debug_assert!(self.rest.is_none(), "the whole index is walked first");
         let kept = if self.any { &mut self.found } else { &mut self.left };
         Hasher::new(self.at, self.compacted, std::mem::take(kept))
@@ -274,8 +240,26 @@ pub struct Hasher {
 
 impl Hasher {
     fn new(at: i64, compacted: i64, kept: Runs) -> Hasher {
-        let crc = crc32c::crc32c(Bucket::Key.name().as_bytes());
-        Hasher { crc, at, compacted, kept: kept.merge().peekable() }
+        Hasher { crc: empty_hash(), at, compacted, kept: kept.merge().peekable() }
+    }
+
+    /// Adds all rows up to the main revision `through`. Returns the revision of the last.
+    fn scan(&mut self, tx: &dyn ReadTx, through: i64) -> Result<Revision, Error> {
+        let mut newest = Revision::default();
+        let mut intact = true;
+        tx.scan_with_digests(&RevisionKey::new(newest, false), &mut |stored, value| {
+            let Some((revision, _)) = key::decode(stored) else {
+                intact = false;
+                return ControlFlow::Break(());
+            };
+            if revision.main > through {
+                return ControlFlow::Break(());
+            }
+            self.add(revision, stored, value);
+            newest = revision;
+            ControlFlow::Continue(())
+        })?;
+        if intact { Ok(newest) } else { Err(INVALID_KEY) }
     }
 
     /// Adds the next row of the `key` bucket.
@@ -296,17 +280,13 @@ impl Hasher {
         self.add(event.revision, &stored, ValueOrDigest::Value(&value.0));
     }
 
+    #[inline]
     fn add(&mut self, revision: Revision, key: &[u8], value: ValueOrDigest<'_>) {
-        if revision.main <= self.compacted {
-            while self.kept.next_if(|kept| *kept < revision).is_some() {}
-            // Tombstones are never selected. That includes one at the compact revision, which only
-            // some versions of etcd keep.
-            if self.kept.next_if_eq(&revision).is_none() {
-                return;
-            }
+        // Tombstones are never selected. That includes one at the compact revision, which only some
+        // versions of etcd keep.
+        if revision.main > self.compacted || advance_to(&mut self.kept, revision) {
+            self.crc = value.append_to(self.crc, key);
         }
-        self.crc = ValueOrDigest::Value(key).append_to(self.crc);
-        self.crc = value.append_to(self.crc);
     }
 
     pub fn finish(&self) -> HashKv {

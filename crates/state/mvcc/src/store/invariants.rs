@@ -55,7 +55,9 @@ impl Store {
 
         self.sizes.lock().check_invariants(rows.len() as u64)?;
         self.check_ring(&rows, &queued)?;
-        self.check_index(rows)
+        self.check_index(rows)?;
+        drop(tx);
+        self.check_derived_hash()
     }
 
     /// Returns the live keys that have a lease. It blocks writers, so it is only for checks.

@@ -63,8 +63,7 @@ pub struct Store {
     compacted: AtomicI64,
     compaction: compact::State,
     hash_compactions: AtomicBool,
-    /// The hashes of the newest compactions, in revision order.
-    hashes: Mutex<Vec<HashKv>>,
+    hashes: Mutex<hash::Hashes>,
     /// Held during a write. There is only one writer.
     writer: Mutex<RowBuilder>,
     generations: replace::Generations,

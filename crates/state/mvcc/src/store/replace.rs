@@ -168,6 +168,7 @@ impl Store {
         self.current.store(current, Ordering::Release);
 
         self.sizes.lock().replaced(current);
+        self.hashes.lock().forget_spans();
         *job = None;
         *removing = Default::default();
         self.pruned.store(-1, Ordering::Release);

@@ -1,6 +1,7 @@
 //! Runs the same drawn requests on a young and on an old store, and compares what they allocate,
 //! read and visit. Background work on the old store must stay within fixed bounds.
 
+mod compaction;
 mod cost;
 
 use std::{collections::BTreeMap, sync::Arc};

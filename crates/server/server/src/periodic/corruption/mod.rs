@@ -98,6 +98,8 @@ async fn check_now(handle: &Handle) -> Result<(), Failure> {
 /// While this member leads, compares the hashes of compactions once per `period` (the gate
 /// CompactHashCheck and `--compact-hash-check-time`).
 pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
+    handle.shared().store.read_all_rows_in_compactions();
+
     // The newest revision at which all members were found equal.
     let mut checked = 0;
     while handle.progress().runs_after(sleep(period)).await {
