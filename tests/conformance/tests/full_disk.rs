@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::{self, Read},
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::Command,
@@ -17,6 +18,7 @@ use cluster::{
 use conformance::{
     member::{Binary, Member},
     plain::ask,
+    requests::{delete_request, put_op, put_request},
 };
 use tonic::Code;
 
@@ -180,6 +182,44 @@ async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
     for number in 0..5 {
         client.put(format!("k{number}"), value.clone()).await?;
     }
+    member.terminate().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs mount namespaces"]
+async fn a_defragmentation_needs_no_space_for_the_holes_in_pages() -> Result<()> {
+    let (mut member, ballast) = on_a_disk_of(300).await?;
+    let mut client = member.client().await;
+    // Three values share a page, and two of them are deleted. That leaves 11 MB in 33 MB of pages.
+    let value = noise(1200);
+    for batch in 0..200 {
+        let keys = (0..120).map(|number| format!("{}/{batch}/{number}", number % 3 / 2));
+        let success = keys.map(|key| put_op(put_request(&key, value.clone()))).collect();
+        client.txn(pb::TxnRequest { success, ..Default::default() }).await?;
+    }
+    client.kv.delete_range(delete_request("0", "1")).await?;
+    let revision = client.put("a", "b").await?;
+    client.kv.compact(pb::CompactionRequest { revision, physical: true }).await?;
+
+    // With the reserve, this leaves 20 MiB for a copy. It is repeated, because the WAL releases
+    // space when the disk gets low.
+    let mut file = fs::File::create(&ballast)?;
+    let defragment_with_little_space = async || {
+        client.put("a", "b").await?;
+        let excess = free_bytes(&ballast.with_file_name(""))?.saturating_sub(52 << 20);
+        io::copy(&mut io::repeat(1).take(excess), &mut file)?;
+        // A hash commits the backend, which measures the disk.
+        client.maintenance.hash(pb::HashRequest {}).await?;
+        ensure!(excess == 0, "the disk had {excess} bytes too many");
+        let command = follow_the_doctor(&member)?;
+        ensure!(command.starts_with("etcdctl defrag"), "the doctor suggests {command}");
+        Ok(())
+    };
+    until(defragment_with_little_space, READY_LIMIT).await?;
+
+    member.log_with("finished defragmenting directory").await;
+    let copy = fs::metadata(ballast.with_file_name("member/snap/oxetcd/data.mdb"))?;
+    assert!(copy.len() < 13_000_000, "{copy:?}");
     member.terminate().await
 }
 

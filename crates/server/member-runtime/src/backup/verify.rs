@@ -129,7 +129,8 @@ impl Verifier {
             return Ok(Attempt::Skipped(Some("an earlier test restore has stalled or panicked")));
         }
         let size = handle.store.backend.size()?;
-        let disk_bytes = size.counted().max(size.in_use) * BACKENDS + DISK_BYTES_MIN;
+        let copy = handle.store.backend.estimate_copy()?;
+        let disk_bytes = size.counted().max(copy.bytes) * BACKENDS + DISK_BYTES_MIN;
         if let Some(why) = shortage(handle, disk_bytes, |used| used + MEMORY_BYTES)? {
             return Ok(Attempt::Skipped(Some(why)));
         }

@@ -7,16 +7,16 @@ use std::{
 };
 
 use api::error::{Code, Error};
-use backend::Defragmented;
+use backend::{CopySize, Defragmented};
 use config::{Config, GoDuration};
 use go_text::size;
 use member_core::{
     compaction::SCARCE_WAIT_MS,
-    defrag::{STEP_BYTES, Trigger, pause},
+    defrag::{Cause, Observation, STEP_BYTES, Trigger, pause},
 };
 use tokio::sync::oneshot;
 
-use super::{COMMIT_BYTES, keeper};
+use super::{COMMIT_BYTES, demand::Demand, keeper};
 use crate::{
     common::Failure,
     disk::{self, store_handle::StoreHandle},
@@ -31,6 +31,8 @@ const SPARE_BYTES: u64 = 160 << 20;
 /// The disk space that a requested defragmentation leaves free, so that it does not cause puts to
 /// be rejected.
 const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
+/// With less free space, [`gain`] includes the holes in pages. The doctor warns only well below it.
+const LOW_BYTES: u64 = 1 << 30;
 
 /// A defragmentation that a client has requested.
 pub(super) struct Request {
@@ -74,16 +76,60 @@ pub fn is_requested(handle: &StoreHandle) -> bool {
 /// not fit, or if the backend would soon take those bytes again.
 pub fn gain(handle: &StoreHandle) -> u64 {
     let (allocated, in_use) = handle.status.progress.db_size();
-    let fits = handle.disks.store_free.load(Ordering::Relaxed)
-        >= in_use + spare(handle, REQUESTED_SPARE_BYTES);
-    let gain = allocated.saturating_sub(in_use);
-    if fits && gain >= 2 * COMMIT_BYTES { gain } else { 0 }
+    let copy = handle.disks.copy_bytes.load(Ordering::Relaxed).min(in_use);
+    let demand = demand(handle, copy, REQUESTED_SPARE_BYTES);
+    let gain = allocated.saturating_sub(copy);
+    if demand.free >= demand.total() && gain >= 2 * COMMIT_BYTES { gain } else { 0 }
 }
 
-/// Returns the space that a copy must leave free, which is less once puts are being rejected
-/// anyway.
-fn spare(handle: &StoreHandle, usual: u64) -> u64 {
-    if keeper::trouble(handle).is_some() { COMMIT_BYTES } else { usual }
+/// Keeps an estimate ready for [`gain`], which must not wait for the disk. `basis` is the logical
+/// size at the last estimate.
+async fn prepare_gain(handle: &StoreHandle, basis: &mut Option<u64>) {
+    let logical = handle.disks.size.lock().logical;
+    if handle.disks.store_free.load(Ordering::Relaxed) >= LOW_BYTES {
+        *basis = None;
+        handle.disks.copy_bytes.store(u64::MAX, Ordering::Relaxed);
+    } else if basis.is_none_or(|basis| basis.abs_diff(logical) > basis / 32) {
+        *basis = Some(logical);
+        handle.disks.copy_bytes.store(estimate(handle).await.bytes, Ordering::Relaxed);
+    }
+}
+
+/// Estimates the copy. If the backend cannot be read, the copy itself will report why.
+async fn estimate(handle: &StoreHandle) -> CopySize {
+    let backend = handle.backend.clone();
+    match executor::blocking(move || backend.estimate_copy()).await {
+        Ok(Ok(copy)) => copy,
+        _ => CopySize::unchanged(*handle.disks.size.lock()),
+    }
+}
+
+fn demand(handle: &StoreHandle, copy: u64, usual_spare: u64) -> Demand {
+    Demand {
+        copy,
+        in_use: handle.status.progress.db_size().1,
+        free: handle.disks.store_free.load(Ordering::Relaxed),
+        usual_spare,
+        rejects_puts: keeper::trouble(handle).is_some(),
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    Start,
+    Request,
+    Automatic(Cause),
+}
+
+impl Reason {
+    fn text(self) -> &'static str {
+        match self {
+            Reason::Start => "--bootstrap-defrag-threshold-megabytes",
+            Reason::Request => "request",
+            Reason::Automatic(Cause::PageSize) => "page size",
+            Reason::Automatic(Cause::FreePages | Cause::Holes) => "--auto-defrag-percent",
+        }
+    }
 }
 
 /// Serves requests and checks the file size until the member stops.
@@ -92,18 +138,20 @@ pub async fn run(handle: Handle, config: Config) {
     let delay = config.auto_defrag_delay().to_std();
     let at_start_bytes = config.bootstrap_defrag_threshold_megabytes().saturating_mul(1 << 20);
     let mut trigger = Trigger::new(handle.member(), percent, delay.as_millis() as u64);
+
+    // Only free pages count, as in etcd. Churn would bring the holes back before every start.
     let (allocated, in_use) = handle.progress().db_size();
     if at_start_bytes > 0 && allocated.saturating_sub(in_use) >= at_start_bytes {
-        defragment(&handle, "--bootstrap-defrag-threshold-megabytes", SPARE_BYTES).await;
+        defragment(&handle, Reason::Start, &mut trigger).await;
     }
+
+    let mut basis = None;
     while !handle.progress().stopping() {
-        let size = *handle.store.disks.size.lock();
-        let spare = |usual| spare(&handle.store, usual);
+        prepare_gain(&handle.store, &mut basis).await;
         if is_requested(&handle.store) {
-            defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
-        } else if trigger.is_due(size, handle.status.clock.now_ms()) {
-            let cause = if size.needs_other_pages { "page size" } else { "--auto-defrag-percent" };
-            defragment(&handle, cause, spare(SPARE_BYTES)).await;
+            defragment(&handle, Reason::Request, &mut trigger).await;
+        } else if let Some(cause) = find_cause(&handle.store, &mut trigger).await {
+            defragment(&handle, Reason::Automatic(cause), &mut trigger).await;
         }
         tokio::select! {
             () = executor::next_tick(CHECK_INTERVAL) => {}
@@ -111,6 +159,21 @@ pub async fn run(handle: Handle, config: Config) {
             () = handle.progress().wait_stopping() => {}
         }
     }
+}
+
+/// Returns why an automatic defragmentation is due, if it is.
+async fn find_cause(handle: &StoreHandle, trigger: &mut Trigger) -> Option<Cause> {
+    let seen = Observation {
+        compacted: handle.compactions.finished(),
+        data_bytes: handle.status.progress.db_counted(),
+        size: *handle.disks.size.lock(),
+    };
+    let causes = trigger.observe(seen, handle.status.clock.now_ms());
+    if causes.is_empty() {
+        return None;
+    }
+    let copy = estimate(handle).await;
+    causes.into_iter().find(|cause| trigger.confirms(*cause, seen.size, copy))
 }
 
 /// Waits for the compactions that precede a defragmentation, so that their revisions are not
@@ -149,22 +212,24 @@ async fn wait_for_compactions(handle: &Handle) -> i64 {
     awaited.max(compactions.finished())
 }
 
-/// Defragments once, and leaves `spare` bytes of the disk free meanwhile.
-async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
+/// Defragments once, and responds to the requests that this serves.
+async fn defragment(handle: &Handle, reason: Reason, trigger: &mut Trigger) {
     let compacted = wait_for_compactions(handle).await;
     keeper::count(&handle.store, || false).await;
+    let copy = estimate(&handle.store).await;
     let (allocated, in_use) = handle.progress().db_size();
     tracing::info!(
-        cause,
+        cause = reason.text(),
         "current-db-size-bytes" = allocated,
         "current-db-size-in-use-bytes" = in_use,
+        "estimated-db-size-bytes" = copy.bytes,
         "defragmenting"
     );
 
     let began = Instant::now();
     let metrics = &handle.observers().metrics.store;
     metrics.defragmenting.set(1);
-    let outcome = run_on_thread(handle.clone(), in_use, spare).await;
+    let outcome = attempt(handle, copy, reason, trigger).await;
     metrics.defragmenting.set(0);
 
     match &outcome {
@@ -190,8 +255,28 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     }
 }
 
-async fn run_on_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Failure> {
-    check_free_space(&handle, in_use + spare)?;
+/// Makes the copy if the disk has space for it, and reports the result to the trigger.
+async fn attempt(
+    handle: &Handle,
+    copy: CopySize,
+    reason: Reason,
+    trigger: &mut Trigger,
+) -> Result<(), Failure> {
+    let usual_spare = if reason == Reason::Request { REQUESTED_SPARE_BYTES } else { SPARE_BYTES };
+    let demand = demand(&handle.store, copy.bytes, usual_spare);
+    check_free_space(handle, demand.total())?;
+
+    let outcome = run_on_thread(handle.clone(), demand.spare()).await;
+    let cause = if let Reason::Automatic(cause) = reason { Some(cause) } else { None };
+    if outcome.is_ok() {
+        trigger.succeeded(cause, handle.progress().db_counted());
+    } else if cause.is_some() {
+        trigger.failed();
+    }
+    outcome
+}
+
+async fn run_on_thread(handle: Handle, spare: u64) -> Result<(), Failure> {
     let (sender, outcome) = oneshot::channel();
     let work = move || {
         executor::priority::set_background();

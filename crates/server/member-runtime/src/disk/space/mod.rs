@@ -14,6 +14,7 @@
 //! segments, and the backend stops growing early enough to leave it the space for them.
 
 pub mod defrag;
+mod demand;
 pub mod keeper;
 pub mod stalls;
 mod volume;
@@ -81,6 +82,8 @@ pub struct Disks {
     size: Mutex<backend::Size>,
     /// Its page size, which every write needs.
     page_bytes: AtomicUsize,
+    /// The estimated size of its copy while the disk is low on space, and otherwise the maximum.
+    copy_bytes: AtomicU64,
     /// The number of threads that are in [`super::hurrying`].
     pub(super) hurrying: AtomicUsize,
     pub(crate) log_pulse: Pulse,
@@ -107,6 +110,7 @@ impl Disks {
             checked_bytes: AtomicU64::new(0),
             size: Mutex::default(),
             page_bytes: AtomicUsize::new(0),
+            copy_bytes: AtomicU64::new(u64::MAX),
             hurrying: AtomicUsize::new(0),
             log_pulse: Pulse::default(),
             store_pulse: Pulse::default(),
