@@ -18,6 +18,7 @@ import (
 var (
 	small    = Speed{IOPS: 500, Latency: time.Millisecond}
 	smallest = Speed{IOPS: 120, Latency: 3 * time.Millisecond}
+	distant  = Speed{IOPS: 3000, Latency: 20 * time.Millisecond}
 )
 
 // A measurement runs once the members serve and their volumes are limited.
@@ -44,6 +45,7 @@ var cases = []testCase{
 	{name: "defragmentation", speed: small, rate: 100, measure: around((*cluster).defragment)},
 	{name: "backup", speed: small, rate: 100, backup: true, measure: around((*cluster).backUp)},
 	{name: "join", speed: small, rate: 100, spares: 1, measure: around(func(c *cluster, ctx context.Context) { c.join(ctx, 1) })},
+	{name: "history", speed: distant, rate: 500, measure: measureHistory},
 	{name: "stop", speed: smallest, rate: 30, measure: measureStop},
 	{name: "epoch", speed: small, measure: measureEpoch},
 	{name: "epoch-unlimited", measure: measureEpoch},

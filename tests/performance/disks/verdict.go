@@ -2,7 +2,10 @@
 
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+)
 
 // A metric of oxetcd is clearly worse if it exceeds etcd's times the factor, plus the slack.
 type metric struct {
@@ -21,6 +24,9 @@ var (
 	cpuPerPut        = metric{"CPU per put, µs", 1.25, 20}
 	backendSize      = metric{"Backend, MB", 1.25, 4}
 	privateMemory    = metric{"Peak private memory, MB", 1.25, 4}
+	// These have bounds of their own, in checkBounded.
+	overdueRows   = metric{"Most overdue rows", 1, math.Inf(1)}
+	backendGrowth = metric{"Late growth of the backend, MB", 1, math.Inf(1)}
 )
 
 type reading struct {

@@ -7,6 +7,15 @@ import (
 	"testing"
 )
 
+func TestAHistoryThatKeepsGrowingIsAProblem(t *testing.T) {
+	first := cycle{puts: 100, overdue: 70, fileBytes: 1000}
+	for last, isBounded := range map[cycle]bool{{100, 90, 1050}: true, {100, 140, 1000}: false, {100, 0, 1200}: false} {
+		if err := checkBounded([]cycle{first, last}); (err == nil) != isBounded {
+			t.Errorf("%+v: got %v", last, err)
+		}
+	}
+}
+
 func TestOnlyFailuresAndClearlyWorseFiguresAreProblems(t *testing.T) {
 	one := func(m metric, value float64) result { return result{readings: []reading{{m, value}}} }
 	unfinished := func(r result) result {

@@ -12,6 +12,13 @@ const DELETIONS_MIN: usize = 50;
 /// free yet when the next step does the same.
 const PAGES_PER_DELETION: u64 = 4;
 
+/// Returns whether the running compaction hurries, because a request or the lack of space
+/// `is_pressing`, or a later compaction waits. The last case bounds the history on a disk with high
+/// latency, where one write in flight removes fewer revisions than clients add.
+pub fn hurries(store: &mvcc::Store, is_pressing: bool) -> bool {
+    is_pressing || store.has_waiting_compaction()
+}
+
 /// Returns the number of revisions that the next step deletes. That is half a `batch` unless it
 /// `hurries`, because the clients' changes and a shutdown wait for its commit. The step must also
 /// fit into the `free_pages` of the file and the disk, or a full disk could never be relieved.
@@ -60,7 +67,56 @@ impl Delay {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use api::ids::{LeaseId, RaftIndex, Term};
+    use backend::{Backend, Window, mem::MemBackend};
+
     use super::*;
+    use crate::{commits::writes_in_flight, store::Parts};
+
+    /// Returns the duration of a step at 20 ms of latency. An aged store needs a write for every
+    /// three deletions, and the syncs take four more round trips.
+    fn step_ms(removed: usize, hurries: bool) -> usize {
+        20 * (4 + removed.div_ceil(3).div_ceil(writes_in_flight(0, 1, hurries)))
+    }
+
+    #[test]
+    fn the_history_stays_bounded_at_500_puts_a_second_on_a_disk_with_high_latency() {
+        const KEYS: usize = 100;
+        const PUT_MS: usize = 2;
+        const CYCLE_PUTS: usize = 4000;
+        let backend = Arc::new(MemBackend::new());
+        let store = mvcc::Store::open(backend.clone()).unwrap().store;
+        let parts = Parts { store: &store, window: &Window::new(), backend: &*backend };
+
+        let mut busy_until_ms = 0;
+        for puts in (KEYS..=8 * CYCLE_PUTS).step_by(KEYS) {
+            let mut ops = Vec::new();
+            let mut txn = store.write(&mut ops);
+            for key in 0..KEYS {
+                txn.put(key.to_string().into(), "v".into(), LeaseId(0));
+            }
+            txn.end();
+            if puts.is_multiple_of(CYCLE_PUTS) {
+                let rows = backend.read().unwrap().count_revisions().unwrap() as usize;
+                assert!(rows <= KEYS + 2 * CYCLE_PUTS, "{rows} rows after {puts} puts");
+                store.compact(store.revision(), &mut ops).unwrap();
+            }
+            parts.window.append(ops, (RaftIndex(puts as u64), Term(1)), store.revision());
+
+            let now_ms = puts * PUT_MS;
+            while busy_until_ms <= now_ms {
+                parts.flush(|_in_wal| ()).unwrap();
+                let hurries = hurries(&store, false);
+                let step = parts.compact(1000, deletions(1000, hurries, u64::MAX)).unwrap();
+                let Some(step) = step else { break };
+                if step.must_flush {
+                    busy_until_ms = now_ms + step_ms(step.removed, hurries);
+                }
+            }
+        }
+    }
 
     #[test]
     fn a_step_is_larger_in_a_hurry_and_smaller_on_a_full_disk() {

@@ -12,7 +12,7 @@ use backend::Op;
 use bytes::Bytes;
 use member_core::{
     commits::{Schedule, Urgency},
-    compaction::{BLOCKED_PAUSE, Delay, deletions},
+    compaction::{self, BLOCKED_PAUSE, Delay, deletions},
     transfer::received,
 };
 
@@ -207,9 +207,9 @@ fn compaction_step(handle: &Handle) -> Option<Instant> {
 /// Returns whether a request or a later compaction waits for the running one, or its space is
 /// needed soon.
 fn must_hurry(handle: &Handle) -> bool {
-    handle.store.compactions.is_awaited()
-        || handle.shared().store.has_waiting_compaction()
-        || !space::keeper::fits(&handle.store, handle.progress().db_counted() / 4)
+    let is_pressing = handle.store.compactions.is_awaited()
+        || !space::keeper::fits(&handle.store, handle.progress().db_counted() / 4);
+    compaction::hurries(&handle.shared().store, is_pressing)
 }
 
 fn count_step(compactions: &Compactions, began: Instant, removed: usize) {

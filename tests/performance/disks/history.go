@@ -1,0 +1,87 @@
+// Whether compactions keep up with the puts, over several cycles.
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+
+	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/step"
+)
+
+const (
+	cycles = 8
+	// The first cycles remove the aged store's last epoch, which is larger than they are.
+	settlingCycles = 3
+)
+
+// A cycle is measured at its end, just before the next compaction.
+type cycle struct {
+	puts int64
+	// overdue counts the rows that were compacted, but are not removed yet.
+	overdue   int64
+	fileBytes int64
+}
+
+// measureHistory compacts like Kubernetes, but with a period of twice -quiet.
+func measureHistory(c *cluster, newPhase func() *phase) result {
+	m, p := c.members[0], newPhase()
+	var settled []cycle
+	p.observe(func(ctx context.Context) {
+		target, began := c.agedRevision, c.agedRevision
+		for n := range cycles {
+			// This fails in the second cycle, which has the same target. A request that times out
+			// can still take effect, and otherwise its rows count as overdue.
+			m.Client.Compact(ctx, target)
+			step.Require(sleep(ctx, 2**quiet), "timed out: raise -patience or lower -quiet")
+
+			// Every put has superseded one row, including those of the last epoch.
+			compacted, now := int64(*objects)+target-c.agedRevision, revision(ctx, m)
+			last := cycle{now - began, compacted - removedRows(ctx, m), step.Must(os.Stat(c.backend(m))).Size()}
+			log.Printf("cycle %d of %s: %+v", n+1, c.server.Name, last)
+			if n >= settlingCycles {
+				settled = append(settled, last)
+			}
+			target, began = began, now
+		}
+		step.Check(checkBounded(settled))
+	})
+
+	var overdue, growth int64
+	for _, one := range settled {
+		overdue, growth = max(overdue, one.overdue), one.fileBytes-settled[0].fileBytes
+	}
+	return result{p.outcome, []reading{{p99During, p.p99()}, {overdueRows, float64(overdue)}, {backendGrowth, float64(growth) / 1e6}}}
+}
+
+// checkBounded allows one unfinished compaction, and a tenth of growth.
+func checkBounded(settled []cycle) error {
+	for _, one := range settled {
+		if one.overdue > one.puts*11/10 {
+			return fmt.Errorf("%d rows are overdue, but a cycle has only %d puts", one.overdue, one.puts)
+		}
+		if first := settled[0].fileBytes; one.fileBytes > first*11/10 {
+			return fmt.Errorf("the backend has grown from %d to %d bytes", first, one.fileBytes)
+		}
+	}
+	return nil
+}
+
+func removedRows(ctx context.Context, m *launcher.Member) int64 {
+	const name = "etcd_debugging_mvcc_db_compaction_keys_total"
+	response := step.Must(http.DefaultClient.Do(step.Must(http.NewRequestWithContext(ctx, http.MethodGet, m.ClientURL()+"/metrics", nil))))
+	defer response.Body.Close()
+	for line := range strings.Lines(string(step.Must(io.ReadAll(response.Body)))) {
+		if value, found := strings.CutPrefix(line, name+" "); found {
+			return int64(step.Must(strconv.ParseFloat(strings.TrimSpace(value), 64)))
+		}
+	}
+	panic(m.Name + " lacks the metric " + name)
+}
