@@ -111,7 +111,7 @@ impl WriteTurn<'_> {
 
         let Some(long) = proposed.long else {
             if succeeded && turn.replication_cost() <= SMALL_COST {
-                turn.observe_write(took, waited);
+                turn.observe_write(took, waited, self.proposer.status.clock.now_ms());
             }
             return;
         };

@@ -1,7 +1,7 @@
 //! Runs the fair queues of [`member_core::fair`]: a request takes a [`Turn`] before it starts, and
 //! gives it back when it is done.
 //!
-//! A request that may start immediately only updates atomic counters. The lock is taken only by
+//! A request that may start immediately only updates atomic counters. The queue is locked only by
 //! requests that wait, and by those that finish while others wait.
 
 use std::sync::{
@@ -24,6 +24,8 @@ use super::clients::{Client, Connection};
 /// The number of epochs whose requests are counted separately. An epoch ends when writes may have
 /// been lost.
 const EPOCHS: usize = 4;
+/// Writes must be slow for at least this long before the window widens.
+const LATENCY_PERIOD_MS: u64 = 500;
 
 /// The resource that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +36,28 @@ pub enum Queue {
     LongWrite,
     /// The reader threads, and the sending of what they have read.
     LongRead,
+}
+
+/// The lowest latency of the last two periods that had a write.
+#[derive(Default)]
+struct LowestLatency {
+    /// The lowest microseconds of the previous period and of the current one.
+    periods: [Option<u64>; 2],
+    period_ends_ms: u64,
+}
+
+impl LowestLatency {
+    /// Adds the latency of a write, and returns the lowest one.
+    fn observe(&mut self, latency: u64, now_ms: u64) -> u64 {
+        let [previous, current] = &mut self.periods;
+        if now_ms >= self.period_ends_ms {
+            *previous = current.take();
+            self.period_ends_ms = now_ms + LATENCY_PERIOD_MS;
+        }
+        let lowest = latency.min(current.unwrap_or(u64::MAX));
+        *current = Some(lowest);
+        lowest.min(previous.unwrap_or(u64::MAX))
+    }
 }
 
 /// One queue and the requests that it has let through.
@@ -51,19 +75,15 @@ pub(super) struct Gate {
     /// The cost of waiting requests that must still be served before the window is no longer
     /// narrowed.
     narrowed: AtomicU64,
-    /// The latency of the last write that ran alone, in microseconds.
-    last_alone: AtomicU64,
+    /// The latency of the recent writes that ran alone.
+    alone: Mutex<LowestLatency>,
     /// The sum of [`Turn::visits`] over the running writes.
     visits: AtomicU64,
 }
 
 impl Gate {
     pub(super) fn new(window: u64) -> Gate {
-        Gate {
-            window: AtomicU64::new(window),
-            last_alone: AtomicU64::new(u64::MAX),
-            ..Gate::default()
-        }
+        Gate { window: AtomicU64::new(window), ..Gate::default() }
     }
 
     /// Counts only the requests that start from now on.
@@ -235,10 +255,10 @@ impl Turn {
     /// Adapts the window to the latency of a small entry's commit. That is at most the microseconds
     /// that the write `took`, and at least those that it `waited` while the apply thread was idle.
     ///
-    /// Any write can show that the cluster has become faster, but only two in a row that ran alone
-    /// show that it has become slower. A write that a flood or a long write has delayed must not
-    /// widen the window, because that would delay all others.
-    pub(crate) fn observe_write(&self, took: u64, waited: u64) {
+    /// Any write can show that the cluster has become faster, but only those that ran alone for a
+    /// whole period show that it has become slower. A short stall, a flood or a long write must not
+    /// widen the window: a flood that fills it delays every write, so none would narrow it again.
+    pub(crate) fn observe_write(&self, took: u64, waited: u64, now_ms: u64) {
         let Some(gates) = &self.connection.clients.gates else { return };
         let gate = &gates[self.queue as usize];
         let is_still_alone = || {
@@ -247,7 +267,7 @@ impl Turn {
             load.is_light(others) && !has_long_write(gates)
         };
         let least = match self.is_alone && is_still_alone() {
-            true => waited.min(gate.last_alone.swap(waited, Relaxed)),
+            true => gate.alone.lock().observe(waited, now_ms),
             false => 0,
         };
 
@@ -362,9 +382,9 @@ mod tests {
         let mut flood = enter(&connection, LARGE).now_or_never().unwrap();
         flood.add_visits(LARGE);
 
-        flood.observe_write(50_000, 50_000);
+        flood.observe_write(50_000, 50_000, 0);
         assert!(window() > usual);
-        flood.observe_write(200_000, 0);
+        flood.observe_write(200_000, 0, 0);
         assert_eq!(window(), usual);
     }
 
@@ -378,11 +398,38 @@ mod tests {
         for queue in [Queue::Write, Queue::LongWrite] {
             let write = enter(&connection, 10).now_or_never().unwrap();
             let _delay = Turn::request(&connection, queue, LARGE, false);
-            write.observe_write(slow, slow);
+            write.observe_write(slow, slow, 0);
             assert_eq!(window(), usual);
         }
-        enter(&connection, 10).now_or_never().unwrap().observe_write(slow, slow);
+        enter(&connection, 10).now_or_never().unwrap().observe_write(slow, slow, 0);
         assert_eq!(window(), 80_000);
+    }
+
+    /// Runs one write after another, each given by its time and its latency in milliseconds, and
+    /// returns the window after each.
+    fn windows_after<const N: usize>(writes: [(u64, u64); N]) -> [u64; N] {
+        let connection = connect(&Arc::new(Clients::default()), "a");
+        writes.map(|(now_ms, latency_ms)| {
+            let write = enter(&connection, 10).now_or_never().unwrap();
+            write.observe_write(latency_ms * 1000, latency_ms * 1000, now_ms);
+            gate(&connection, Queue::Write).load().window
+        })
+    }
+
+    #[test]
+    fn a_short_stall_does_not_widen_the_window() {
+        for at in [100, LATENCY_PERIOD_MS - 1, 60_000] {
+            let writes = [(0, 2), (at, 20), (at + 1, 20), (at + 400, 20)];
+            assert_eq!(windows_after(writes), [8000; 4], "at {at} ms");
+        }
+    }
+
+    #[test]
+    fn lasting_latency_widens_the_window_until_one_write_is_fast() {
+        for gap in [LATENCY_PERIOD_MS, 60_000] {
+            let writes = [(0, 2), (gap, 20), (2 * gap, 30), (2 * gap + 2, 2)];
+            assert_eq!(windows_after(writes), [8000, 8000, 80_000, 8000], "every {gap} ms");
+        }
     }
 
     #[test]
