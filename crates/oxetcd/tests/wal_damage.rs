@@ -107,3 +107,22 @@ fn a_start_warns_of_a_corrupt_snap_file() {
     assert!(member.log().contains("failed to read a snap file"), "{}", member.log());
     member.check("ctl get a", 0, "a\n1\n");
 }
+
+#[test]
+fn the_wal_makes_up_for_a_lost_meta_page() {
+    let mut member = member_with_writes();
+    member.terminate();
+    let path = member.path("data/member/snap/oxetcd/data.mdb");
+    let intact = fs::read(&path).unwrap();
+
+    for page in 0..2 {
+        let mut corrupt = intact.clone();
+        corrupt[page * 4096..][..4096].fill(0);
+        fs::write(&path, corrupt).unwrap();
+        member.check("utl check --data-dir data", 1, "etcdutl snapshot restore");
+        let restore = format!(
+            "utl snapshot restore data/member/snap/oxetcd --skip-hash-check --data-dir new{page}"
+        );
+        member.check(&restore, 0, "Restored all writes up to revision 8 ");
+    }
+}

@@ -9,7 +9,7 @@ use std::{fmt, path::Path};
 use api::ids::{MemberId, Term};
 use backend::{
     Backend,
-    engine::{DATA_NAME, DB_NAME, read_cluster_buckets},
+    engine::{DATA_NAME, DB_NAME, can_salvage, read_cluster_buckets},
     schema::read_consistent,
 };
 use go_text::quote::shell_word;
@@ -67,6 +67,14 @@ impl DataDir {
                  received, with {restore}"
             ),
             None => "restore a snapshot if you have one, which loses all later writes".to_owned(),
+        };
+        let is_salvageable = can_salvage(&self.store().join(DATA_NAME));
+        let restore = match self.restore_advice().filter(|_| is_salvageable) {
+            Some(from_backend) => format!(
+                "restore from the backend, which can do without its corrupt meta page or list of \
+                 free pages, with {from_backend}. If that fails too, {restore}"
+            ),
+            None => restore,
         };
         match salvage {
             Some(salvage) => format!(

@@ -46,7 +46,7 @@ pub fn is_backend(path: &Path) -> bool {
     let mut magic = [0; 4];
     path.is_file()
         && DbFile::open(path).is_ok_and(|file| file.read_at(LMDB_MAGIC.0, &mut magic).is_ok())
-        && u32::from_ne_bytes(magic) == LMDB_MAGIC.1
+        && (u32::from_ne_bytes(magic) == LMDB_MAGIC.1 || backend::engine::can_salvage(path))
 }
 
 /// Opens a file that should be a database, and fails if it is clearly something else.

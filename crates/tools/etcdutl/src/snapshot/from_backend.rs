@@ -128,6 +128,10 @@ fn open_copy(file: &Path, dir: &Path) -> Result<Arc<dyn Backend>, Failure> {
     let copy =
         || std::io::copy(&mut File::open(file)?, &mut File::create_new(dir.join(DATA_NAME))?);
     copy().map_err(|error| io("copy", file, &error))?;
+    for defect in engine::salvage(&dir.join(DATA_NAME))? {
+        eprintln!("Warning: {}: {defect}", file.display());
+    }
+
     // LMDB does not validate pages and could crash on a corrupt one, so they are checked first.
     let mut fault = None;
     engine::check_pages(dir, &mut |what| fault = Some(what))?;
