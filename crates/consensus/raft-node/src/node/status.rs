@@ -101,13 +101,14 @@ impl Node {
     }
 
     /// Returns the last entry that this leader has sent to a member, or `None` if that needs a
-    /// snapshot. Only the first entry of a probe counts.
+    /// snapshot. All entries count while a probe is unanswered, because the member may have those
+    /// of the probe, and miss the others because its response is lost.
     pub fn sent_to(&self, member: MemberId) -> Option<RaftIndex> {
         let log = &self.raw.raft.raft_log;
         let progress = self.raw.raft.prs().get(member.0)?;
         let last = match progress.state {
             ProgressState::Replicate => progress.next_idx - 1,
-            ProgressState::Probe if progress.next_idx >= log.first_index() => progress.next_idx,
+            ProgressState::Probe if progress.next_idx >= log.first_index() => log.last_index(),
             ProgressState::Probe | ProgressState::Snapshot => return None,
         };
         Some(RaftIndex(last.min(log.last_index())))

@@ -125,6 +125,17 @@ fn a_founder_that_has_replayed_only_its_own_addition_does_not_lead() {
 }
 
 #[test]
+fn a_follower_whose_responses_are_lost_learns_of_the_entries_after_its_probe() {
+    let (mut network, leader, _, away) = behind(4, 1);
+    network.heal();
+    network.lose(MessageType::MsgAppResp);
+    network.tick();
+
+    let leader = &network.members[&leader].node;
+    assert_eq!(leader.sent_to(api::ids::MemberId(away)), Some(leader.status().positions.last));
+}
+
+#[test]
 fn a_limited_follower_does_not_delay_commits() {
     let (mut network, leader, other, away) = behind(320, 2);
     network.heal();
