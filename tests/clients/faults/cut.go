@@ -43,6 +43,8 @@ func prepareRedirects(c *cluster, victim *launcher.Member) (check func()) {
 	}
 	alone := step.Must(clientv3.New(config))
 	balanced := step.Must(clientv3.New(config))
+	config.MaxUnaryRetries = 3
+	impatient := step.Must(clientv3.New(config))
 	events := balanced.Watch(clientv3.WithRequireLeader(ctx), "redirected")
 	stranded := alone.Watch(clientv3.WithRequireLeader(ctx), "redirected")
 	step.Must(balanced.Put(ctx, "redirected", ""))
@@ -54,6 +56,7 @@ func prepareRedirects(c *cluster, victim *launcher.Member) (check func()) {
 		defer cancel()
 		defer alone.Close()
 		defer balanced.Close()
+		defer impatient.Close()
 		c.awaitMetric("oxetcd_cut_off 1", victim)
 
 		for n := range 2 * len(c.members) {
@@ -65,6 +68,12 @@ func prepareRedirects(c *cluster, victim *launcher.Member) (check func()) {
 		defer cancelShort()
 		if _, err := alone.Get(short, "redirected"); err != context.DeadlineExceeded {
 			panic(fmt.Sprint("a client with one endpoint did not wait for its deadline: ", err))
+		}
+
+		brief, cancelBrief := context.WithTimeout(ctx, respite)
+		defer cancelBrief()
+		if _, err := impatient.Put(brief, "impatient", ""); err != context.DeadlineExceeded {
+			panic(fmt.Sprint("a client with three attempts did not wait for its deadline: ", err))
 		}
 
 		// A watch with a token does not move.

@@ -6,6 +6,9 @@
 //! serves. Its request must wait here, because it would otherwise fail within three seconds.
 //! Whenever that is in doubt, the request is served.
 //!
+//! Programs can configure fewer attempts. A client with one endpoint pauses before every attempt,
+//! whereas others make two in a row, so it is recognized sooner if its call has a deadline.
+//!
 //! A request is recognized by a fingerprint of its sender and contents. Its connection is no part
 //! of that, because a load balancer may use a new one for each attempt.
 
@@ -17,11 +20,15 @@ use crate::lateness::cut_off_after_ms;
 
 /// How often a request returns before its client counts as stranded.
 const RETURNS_MAX: u32 = 8;
+/// The same for a call with a deadline, if its client has paused before every attempt.
+const SOLE_ENDPOINT_RETURNS: u32 = 2;
 /// An attempt counts as a return only if the client has paused before it. Concurrent calls that
 /// happen to be equal therefore do not count.
 const PAUSE_MS: i64 = 15;
 /// A request that has not returned for this long has been served elsewhere.
 const GAP_MS: u64 = 400;
+/// The same for a call with a deadline, which no poll resembles. Its client may pause for longer.
+const DEADLINE_GAP_MS: u64 = 1500;
 /// The same for a watch stream, whose client may pause for 100 ms after each of its endpoints.
 const STREAM_GAP_MS: u64 = 1000;
 /// The pause of the Go client before it reopens a keep-alive stream.
@@ -30,8 +37,8 @@ const REOPEN_MS: u64 = 500;
 const RENEWAL_PATIENCE_MS: u64 = 4000;
 /// How long all requests on the connection of a stranded client are served.
 const STRANDED_MS: u64 = 2000;
-/// Deadlines within the same period of this length count as equal.
-const DEADLINE_STEP_MS: u64 = 250;
+/// Deadlines that differ by no more than this count as equal.
+const DEADLINE_MARGIN_MS: u64 = 125;
 /// The most entries, which take about 4 MB. A request that cannot be remembered is served.
 const ENTRIES_MAX: usize = 1 << 15;
 
@@ -73,13 +80,14 @@ pub struct Timeouts {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
-    Request { fingerprint: u64, deadline: Option<u64> },
+    Request { fingerprint: u64, deadline_ms: Option<u64> },
     StrandedConnection(u64),
 }
 
 struct Entry {
     since_ms: u64,
     until_ms: u64,
+    attempts: u32,
     returns: u32,
     /// When the last attempt that counted was sent, from an arbitrary origin.
     sent_ms: i64,
@@ -88,11 +96,18 @@ struct Entry {
 impl Entry {
     /// Counts an attempt, and returns whether its client is stranded.
     fn count(&mut self, sent_ms: i64) -> bool {
+        self.attempts = self.attempts.saturating_add(1);
         if sent_ms >= self.sent_ms + PAUSE_MS {
             self.sent_ms = sent_ms;
             self.returns = RETURNS_MAX.min(self.returns + 1);
         }
         self.returns == RETURNS_MAX
+    }
+
+    fn has_one_endpoint(&self) -> bool {
+        self.returns >= SOLE_ENDPOINT_RETURNS
+            && self.attempts == self.returns + 1
+            && !is_on(Mutant::SoleEndpointUnnoticed)
     }
 }
 
@@ -114,24 +129,35 @@ impl Returns {
         // The timeout of a retry has shrunk, unlike that of a poll. A round timeout says nothing,
         // because a proxy may set the same one for each attempt.
         let timeout_ms = call.timeout_us.filter(|us| us % 10_000 != 0).map(|us| us / 1000);
-        let deadline = timeout_ms.map(|ms| (now_ms + ms) / DEADLINE_STEP_MS);
         let sent_ms = timeout_ms.map_or(now_ms as i64, |ms| -(ms as i64));
+        let has_deadline = timeout_ms.is_some();
 
-        let key = Key::Request { fingerprint: call.fingerprint, deadline };
+        let key = self.key_of(now_ms, call.fingerprint, timeout_ms);
         let Some(entry) = self.entry(now_ms, key, sent_ms) else { return false };
         let is_stranded = entry.count(sent_ms) && !is_on(Mutant::StrandedClientRefused);
-        entry.until_ms = now_ms + GAP_MS + if is_stranded { request_timeout_ms } else { 0 };
+        let is_served = is_stranded || has_deadline && entry.has_one_endpoint();
+        let gap_ms = if has_deadline { DEADLINE_GAP_MS } else { GAP_MS };
+        entry.until_ms = now_ms + gap_ms + if is_served { request_timeout_ms } else { 0 };
 
         // A newer call with the same contents may come from another program on the same host.
         if is_stranded
-            && deadline.is_some()
+            && has_deadline
             && sent_ms >= entry.sent_ms
             && let Some(connection) =
                 self.entry(now_ms, Key::StrandedConnection(call.connection), 0)
         {
             connection.until_ms = now_ms + STRANDED_MS;
         }
-        !is_stranded
+        !is_served
+    }
+
+    /// Returns the key of the earlier attempts of a call, or a new one.
+    fn key_of(&self, now_ms: u64, fingerprint: u64, timeout_ms: Option<u64>) -> Key {
+        let key = |deadline_ms| Key::Request { fingerprint, deadline_ms };
+        let Some(deadline_ms) = timeout_ms.map(|ms| now_ms + ms) else { return key(None) };
+        let earliest = key(Some(deadline_ms.saturating_sub(DEADLINE_MARGIN_MS)));
+        let mut equal = self.entries.range(earliest..=key(Some(deadline_ms + DEADLINE_MARGIN_MS)));
+        equal.find(|(_, entry)| entry.until_ms > now_ms).map_or(key(Some(deadline_ms)), |it| *it.0)
     }
 
     /// Returns whether a new stream is refused. Clients reopen streams without a limit, so the
@@ -140,7 +166,7 @@ impl Returns {
         if self.is_stranded(now_ms, connection) {
             return false;
         }
-        let key = Key::Request { fingerprint, deadline: None };
+        let key = Key::Request { fingerprint, deadline_ms: None };
         let Some(entry) = self.entry(now_ms, key, now_ms as i64) else { return false };
         if entry.returns == RETURNS_MAX {
             return false;
@@ -160,7 +186,7 @@ impl Returns {
     ) -> bool {
         let mut ends = true;
         for renewal in renewals {
-            let key = Key::Request { fingerprint: renewal.fingerprint, deadline: None };
+            let key = Key::Request { fingerprint: renewal.fingerprint, deadline_ms: None };
             let Some(entry) = self.entry(now_ms, key, now_ms as i64) else { return false };
             let stays = entry.count(now_ms as i64)
                 || now_ms >= entry.since_ms + renewal.spare_ms(timeouts).min(RENEWAL_PATIENCE_MS);
@@ -190,7 +216,8 @@ impl Returns {
             if self.entries.len() >= ENTRIES_MAX {
                 return None;
             }
-            let entry = Entry { since_ms: now_ms, until_ms: now_ms, returns: 0, sent_ms };
+            let entry =
+                Entry { since_ms: now_ms, until_ms: now_ms, attempts: 0, returns: 0, sent_ms };
             self.entries.insert(key, entry);
         }
         self.entries.get_mut(&key)
@@ -198,96 +225,4 @@ impl Returns {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TIMEOUTS: Timeouts = Timeouts { heartbeat_ms: 100, election_ms: 1000, request_ms: 7000 };
-
-    fn refuses(returns: &mut Returns, now_ms: u64, call: (u64, u64, Option<u64>)) -> bool {
-        let (connection, fingerprint, timeout_us) = call;
-        let attempt = Attempt { connection, fingerprint, timeout_us };
-        returns.refuses_call(now_ms, attempt, TIMEOUTS.request_ms)
-    }
-
-    /// Returns the time that is left of a minute.
-    fn shrinking(now_ms: u64) -> Option<u64> {
-        Some(59_999_987 - 1000 * now_ms)
-    }
-
-    /// Returns the first of 100 attempts that is served.
-    fn first_served(pause_ms: u64, mut refuses: impl FnMut(u64) -> bool) -> Option<u64> {
-        (0..100).find(|attempt| !refuses(attempt * pause_ms))
-    }
-
-    #[test]
-    fn a_call_that_keeps_returning_is_served_whatever_its_connection_and_timeout() {
-        let timeouts: [fn(u64) -> Option<u64>; 3] = [shrinking, |_| None, |_| Some(15_000_000)];
-        for timeout in timeouts {
-            let mut returns = Returns::default();
-            let mut attempt = |now_ms| refuses(&mut returns, now_ms, (now_ms, 1, timeout(now_ms)));
-            assert_eq!(first_served(25, &mut attempt), Some(8));
-            assert!(!attempt(7225), "a read that has timed out here keeps its attempts");
-            assert!(attempt(20_000));
-        }
-    }
-
-    #[test]
-    fn polls_and_bursts_of_equal_calls_are_not_returns() {
-        let mut returns = Returns::default();
-        assert_eq!(first_served(20, |at| refuses(&mut returns, at, (1, 1, shrinking(0)))), None);
-        assert_eq!(first_served(0, |at| refuses(&mut returns, at, (1, 2, None))), None);
-        assert_eq!(first_served(500, |at| refuses(&mut returns, at, (1, 3, None))), None);
-    }
-
-    #[test]
-    fn only_a_call_with_a_deadline_strands_its_connection_for_a_while() {
-        let mut returns = Returns::default();
-        first_served(25, |at| refuses(&mut returns, at, (1, 1, shrinking(at))));
-        first_served(25, |at| refuses(&mut returns, at, (2, 2, None)));
-        assert!(!refuses(&mut returns, 300, (1, 3, None)) && !returns.refuses_stream(300, 1, 4));
-        assert!(refuses(&mut returns, 300, (2, 3, None)));
-        assert!(refuses(&mut returns, 2200, (1, 3, None)));
-    }
-
-    #[test]
-    fn a_new_call_that_equals_a_returning_one_does_not_strand_its_connection() {
-        let mut returns = Returns::default();
-        first_served(25, |at| refuses(&mut returns, at + 10, (1, 1, shrinking(at))));
-        assert!(!refuses(&mut returns, 220, (2, 1, shrinking(0))));
-        assert!(returns.is_stranded(220, 1) && !returns.is_stranded(220, 2));
-    }
-
-    #[test]
-    fn a_stream_that_keeps_returning_is_served_and_later_ones_are_refused_again() {
-        let mut returns = Returns::default();
-        assert_eq!(first_served(700, |at| returns.refuses_stream(at, 1, 1)), Some(8));
-        assert!(!returns.refuses_stream(5900, 1, 1));
-        assert!(returns.refuses_stream(6000, 1, 1));
-    }
-
-    #[test]
-    fn the_shortest_lease_limits_how_often_its_stream_is_ended() {
-        for (ttl_ms, endings) in [(2000, 0), (4000, 0), (5000, 1), (10_000, 7), (60_000, 7)] {
-            let mut returns = Returns::default();
-            let leases =
-                [Renewal { fingerprint: 1, ttl_ms: 60_000 }, Renewal { fingerprint: 2, ttl_ms }];
-            let ends = |at| returns.ends_renewals(at, leases.into_iter(), TIMEOUTS);
-            assert_eq!(first_served(600, ends), Some(endings), "{ttl_ms}");
-        }
-    }
-
-    #[test]
-    fn a_short_election_timeout_leaves_a_lease_no_more_time() {
-        let short = Timeouts { heartbeat_ms: 10, election_ms: 100, ..TIMEOUTS };
-        assert_eq!(Renewal { fingerprint: 1, ttl_ms: 4000 }.spare_ms(short), 0);
-    }
-
-    #[test]
-    fn a_call_that_cannot_be_remembered_is_served() {
-        let mut returns = Returns::default();
-        let refused = (0..).take_while(|it| refuses(&mut returns, 0, (1, *it, None))).count();
-        assert_eq!(refused, ENTRIES_MAX);
-        assert!(refuses(&mut returns, GAP_MS, (1, 0, None)));
-        assert_eq!(returns.entries.len(), 1);
-    }
-}
+mod tests;

@@ -11,7 +11,10 @@ use std::{
     any::Any,
     future::pending,
     hash::{BuildHasher as _, Hash, RandomState},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -48,6 +51,8 @@ pub(crate) struct Redirect {
     method: Method,
     timeout: Option<Duration>,
     began: Instant,
+    /// Whether a keep-alive stream has renewed a lease too short for its client to reconnect.
+    has_short_lease: AtomicBool,
     pub(crate) requires_leader: bool,
     pub(crate) watchers: Mutex<watchers::Watchers>,
 }
@@ -91,6 +96,7 @@ impl Redirects {
                 method,
                 timeout: http_stack::grpc::deadline(headers),
                 began: Instant::now(),
+                has_short_lease: AtomicBool::new(false),
                 requires_leader: requires_leader(headers),
                 watchers: Mutex::default(),
             })
@@ -131,6 +137,36 @@ impl Redirect {
             && self.member().status.recent_leader_loss().is_some_and(|at| at <= self.began)
     }
 
+    /// Resolves once a reopened stream has sent its renewals, and would have been rejected.
+    pub(crate) async fn leader_is_overdue(self: Arc<Self>) {
+        sleep(self.member().limits().heartbeat).await;
+        self.member().status.has_leader().await;
+    }
+
+    /// Rejects a stream that was admitted without a leader, if one of these leases could expire
+    /// while it waits here. No member ends the stream of so short a lease, so this one is new.
+    pub(crate) fn check_reopened(
+        &self,
+        mut ids: impl Iterator<Item = LeaseId>,
+    ) -> Result<(), Failure> {
+        if self.may_be_reopened() && ids.any(|id| self.is_short(self.renewal(id))) {
+            return Err(Error::NoLeader.into());
+        }
+        Ok(())
+    }
+
+    /// Records that a keep-alive stream has renewed a lease for `ttl` seconds.
+    pub(crate) fn note_renewal(&self, ttl: i64) {
+        let ttl_ms = ttl.unsigned_abs().saturating_mul(1000);
+        if ttl > 0 && self.is_short(Renewal { fingerprint: 0, ttl_ms }) {
+            self.has_short_lease.store(true, Relaxed);
+        }
+    }
+
+    fn is_short(&self, renewal: Renewal) -> bool {
+        renewal.spare_ms(self.timeouts()) == 0
+    }
+
     /// Resolves once a renewal that starts now has waited for a heartbeat interval on a member that
     /// is cut off. Renewals have their own connections to the leader, which may still work.
     pub(crate) async fn renewal_is_overdue(self: Arc<Self>) {
@@ -148,14 +184,13 @@ impl Redirect {
 
     /// Ends a keep-alive stream on which the renewals of these leases are overdue.
     pub(crate) fn check_renewals(&self, ids: impl Iterator<Item = LeaseId>) -> Result<(), Failure> {
+        // Such a lease needs the stream even if its next renewal is not due yet.
+        if self.has_short_lease.load(Relaxed) {
+            return Ok(());
+        }
+
         let renewals: Vec<_> = ids.map(|id| self.renewal(id)).collect();
         let timeouts = self.timeouts();
-
-        // No member ends the stream of so short a lease. This one is therefore new, and would have
-        // been rejected, so the lease must not expire while it waits here.
-        if self.may_be_reopened() && renewals.iter().any(|it| it.spare_ms(timeouts) == 0) {
-            return Err(Error::NoLeader.into());
-        }
         self.refuse_if(|returns, now_ms| {
             !returns.is_stranded(now_ms, self.connection.id)
                 && returns.ends_renewals(now_ms, renewals.into_iter(), timeouts)

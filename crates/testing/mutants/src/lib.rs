@@ -344,6 +344,8 @@ mutants! {
         "a member that is cut off sends a client elsewhere although it has proposed its write";
     StrandedClientRefused = "stranded-client-refused", "oxetcd", "member_core::redirect", CutOff, Rare,
         "a member that is cut off keeps refusing a client that has no other endpoint";
+    SoleEndpointUnnoticed = "sole-endpoint-unnoticed", "oxetcd", "member_core::redirect", CutOff, Rare,
+        "a client with one endpoint and a deadline is refused as often as one with several";
     OneAccuserDeposes = "one-accuser-deposes", "oxetcd", "member_core::lateness", SlowLeader, Rare,
         "one late follower replaces the leader";
     EtcdLeaderDeposed = "etcd-leader-deposed", "oxetcd", "member_core::lateness", SlowLeader, Rare,

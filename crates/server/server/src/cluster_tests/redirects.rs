@@ -208,3 +208,30 @@ async fn a_waiting_renewal_ends_its_stream_only_if_that_can_be_reopened() {
     assert!(lacks_leader(reopened.message().await));
     rig.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_lease_keeps_its_stream_while_only_a_long_one_waits() {
+    let (rig, follower, channel) =
+        follower_of(Rig::serving(3).with("election-timeout", STREAM_ELECTION_MS)).await;
+    let mut leases = LeaseClient::new(channel);
+    let [long, short] = [7, 8].map(|id| LeaseKeepAliveRequest { id });
+    leases.lease_grant(LeaseGrantRequest { id: long.id, ttl: 600 }).await.unwrap();
+    // With this election timeout, that is the longest lease that cannot move.
+    leases.lease_grant(LeaseGrantRequest { id: short.id, ttl: 7 }).await.unwrap();
+
+    let (sender, mut queue) = mpsc::unbounded_channel();
+    sender.send(short).unwrap();
+    let renewals = stream::poll_fn(move |cx| queue.poll_recv(cx));
+    let mut mixed = leases.lease_keep_alive(from_go(renewals, &[])).await.unwrap().into_inner();
+    assert_eq!(mixed.message().await.unwrap().unwrap().ttl, 7);
+
+    cut_off(&rig, follower).await;
+    sender.send(long).unwrap();
+    let only_long = from_go(stream::iter([long]).chain(stream::pending()), &[]);
+    let mut only_long = leases.lease_keep_alive(only_long).await.unwrap().into_inner();
+    assert!(is_redirected(only_long.message().await));
+
+    rig.rejoin(follower);
+    assert_eq!(mixed.message().await.unwrap().unwrap().ttl, 600);
+    rig.end().await;
+}

@@ -21,7 +21,6 @@ use apply::Response as Applied;
 use futures_util::{FutureExt as _, Stream, future::BoxFuture};
 use member_runtime::{
     auth::Caller,
-    common::Failure,
     handle::Handle,
     operations::leases::{self, Queue, Renewed},
     telemetry::trace::{self, Span},
@@ -55,6 +54,8 @@ pub(crate) struct KeepAlives {
     redirect: Option<Arc<Redirect>>,
     /// Resolves if the current renewal waits on a member that is cut off.
     overdue: Option<BoxFuture<'static, ()>>,
+    /// Resolves if it waits on a stream that was admitted without the leader that it requires.
+    leaderless: Option<BoxFuture<'static, ()>>,
     stopping: BoxFuture<'static, ()>,
     ended: bool,
 }
@@ -108,19 +109,21 @@ impl KeepAlives {
         let renewal = renew(self.client.clone(), ids);
         self.renewing = Some(Box::pin(trace::within(self.span.clone(), renewal)));
         self.overdue = self.redirect.clone().map(|it| it.renewal_is_overdue().boxed());
+        let reopened = self.redirect.clone().filter(|it| it.may_be_reopened());
+        self.leaderless = reopened.map(|it| it.leader_is_overdue().boxed());
         true
     }
 
-    /// Resolves if the client should repeat its waiting renewals on another member.
-    fn poll_redirect(&mut self, cx: &mut Context<'_>) -> Poll<Failure> {
-        if self.overdue.take_if(|overdue| overdue.poll_unpin(cx).is_ready()).is_some()
-            && let Some(redirect) = &self.redirect
-            && let Err(failure) = redirect.check_renewals(self.queue.unanswered())
-        {
-            self.ended = true;
-            return Poll::Ready(failure);
+    /// Fails if the client should repeat its waiting renewals on another member.
+    fn check_redirect(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        let Some(redirect) = &self.redirect else { return Ok(()) };
+        if self.leaderless.take_if(|timer| timer.poll_unpin(cx).is_ready()).is_some() {
+            redirect.check_reopened(self.queue.unanswered())?;
         }
-        Poll::Pending
+        if self.overdue.take_if(|timer| timer.poll_unpin(cx).is_ready()).is_some() {
+            redirect.check_renewals(self.queue.unanswered())?;
+        }
+        Ok(())
     }
 }
 
@@ -131,6 +134,7 @@ impl Stream for KeepAlives {
         let this = &mut *self;
         loop {
             if let Some(response) = this.queue.next_response() {
+                this.redirect.iter().for_each(|it| it.note_renewal(response.ttl));
                 return Poll::Ready(Some(Ok(response)));
             }
             if this.ended {
@@ -140,10 +144,13 @@ impl Stream for KeepAlives {
             if let Some(renewing) = &mut this.renewing {
                 let Poll::Ready(renewal) = renewing.as_mut().poll(cx) else {
                     while this.take_request(cx) {}
-                    return this.poll_redirect(cx).map(|failure| Some(Err(failure)));
+                    let Err(failure) = this.check_redirect(cx) else { return Poll::Pending };
+                    this.ended = true;
+                    return Poll::Ready(Some(Err(failure)));
                 };
                 this.renewing = None;
                 this.overdue = None;
+                this.leaderless = None;
                 match renewal {
                     Ok((header, renewed)) => this.queue.settle(header, &renewed),
                     Err(failure) => {
@@ -231,6 +238,7 @@ pub(crate) async fn keep_alive(
         renewing: None,
         redirect: redirect.clone(),
         overdue: None,
+        leaderless: None,
         stopping,
         ended: false,
     })

@@ -10,7 +10,7 @@ use tonic::{Status, body::Body};
 /// The size limit of a request, which is the default of etcd's gRPC library.
 pub(crate) const REQUEST_MAX: usize = 4 << 20;
 /// The headers that are forwarded to the cluster.
-const HEADERS: [&str; 9] = [
+const HEADERS: [&str; 10] = [
     "content-type",
     "te",
     "grpc-timeout",
@@ -18,6 +18,7 @@ const HEADERS: [&str; 9] = [
     "grpc-accept-encoding",
     "user-agent",
     "client-api-version",
+    "oxetcd-no-redirect",
     "hasleader",
     "token",
 ];

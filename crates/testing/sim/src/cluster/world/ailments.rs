@@ -16,6 +16,9 @@ use super::{Event, World, retries::PAUSE_US};
 const SPELL_US: u64 = 7_000_000;
 /// How long a member lets a request wait, with the default flags.
 const REQUEST_TIMEOUT_MS: u64 = 7000;
+/// The deadline that calls announce, which is after the end of any run. A member uses it only to
+/// tell how long a client has paused.
+const DEADLINE_US: u64 = 1 << 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ailment {
@@ -132,15 +135,25 @@ impl World {
             return false;
         }
 
-        let call =
-            Attempt { connection: client as u64, fingerprint: operation as u64, timeout_us: None };
+        // A member takes a round timeout for that of a proxy.
+        let timeout_us = has_deadline(operation).then(|| (DEADLINE_US - self.now_us) | 1);
+        let call = Attempt { connection: client as u64, fingerprint: operation as u64, timeout_us };
         let returns = self.ailments.returns.entry(member).or_default();
         let refuses = returns.refuses_call(self.now_us / 1000, call, REQUEST_TIMEOUT_MS);
         if refuses {
-            self.ailments.refusers.entry(operation).or_default().push(member);
             self.count("calls that a cut-off member refuses");
-            self.after(PAUSE_US, Event::Retry { client, operation });
+            // The library pauses after each round over a quorum of its endpoints.
+            let round = self.reachable().len() / 2 + 1;
+            let refusers = self.ailments.refusers.entry(operation).or_default();
+            refusers.push(member);
+            let pause_us = if refusers.len().is_multiple_of(round) { PAUSE_US } else { 0 };
+            self.after(pause_us, Event::Retry { client, operation });
         }
         refuses
     }
+}
+
+/// Returns whether a client tells the member when it will give up an operation.
+pub(super) fn has_deadline(operation: usize) -> bool {
+    operation.is_multiple_of(2)
 }

@@ -5,7 +5,7 @@ use rand::{Rng, seq::IndexedRandom};
 
 use super::{
     Event, Priorities, Report, World,
-    ailments::Ailment,
+    ailments::{Ailment, has_deadline},
     single_fault::{SECOND_US, SLOW_SYNC_US, SingleFault, tuned_world},
 };
 use crate::{
@@ -17,8 +17,8 @@ use crate::{
 const BACKLOG: Ailment = Ailment::Backlog(600_000);
 /// The first calm period, less the tick by which an observation may be late.
 const CALM_US: u64 = 60 * SECOND_US - 200_000;
-/// The number of attempts that `guarantees.md` asks of a client with one endpoint.
-const ATTEMPTS_MIN: usize = 20;
+/// The attempts that `guarantees.md` asks for with one endpoint, without and with a deadline.
+const ATTEMPTS_MIN: [usize; 2] = [20, 3];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Case {
@@ -162,11 +162,14 @@ impl World {
 
     /// Checks that clients which know only a member that is cut off do not use up their attempts.
     fn check_sole_endpoint(&mut self, member: u64) -> Result<(), Failure> {
+        let first = self.ailments.refusers.keys().last().map_or(0, |operation| operation + 1);
         self.ailments.sole_endpoint = Some(member);
         self.pass(SECOND_US)?;
         self.ailments.sole_endpoint = None;
 
-        let waits = self.ailments.refusers.values().all(|it| it.len() < ATTEMPTS_MIN);
+        let waits = self.ailments.refusers.range(first..).all(|(operation, refusers)| {
+            refusers.len() < ATTEMPTS_MIN[usize::from(has_deadline(*operation))]
+        });
         require(Check::CutOff, waits, "a client with one endpoint uses up its attempts")
     }
 
