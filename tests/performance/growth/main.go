@@ -39,7 +39,7 @@ type testCase struct {
 func main() {
 	log.SetFlags(0)
 	var usual []testCase
-	for _, d := range slices.Concat(shapes, dimensions, authDimensions) {
+	for _, d := range slices.Concat(shapes, []dimension{unchanged}, dimensions, authDimensions) {
 		usual = append(usual, testCase{d.name, d.run})
 	}
 	optional := []testCase{{largeHistory.name, largeHistory.run}, {"runbook", runRunbook}}

@@ -36,7 +36,7 @@ var (
 	memory      = &metric{"Memory, MiB", 0.1, 4, usualRules}
 	metricsSize = &metric{"Size, kB", 0.25, 0, usualRules}
 	// oxetcd computes two checksums of each row where etcd computes one, because it also verifies the row.
-	hashTime = &metric{"CPU, ms", 1.25, 0.02, usualRules}
+	hashTime = &metric{"CPU, ms", 0.5, 0.02, usualRules}
 	// The maximum of ten times as many samples is higher by chance, so its growth means nothing.
 	longestStall = &metric{"Longest stall, ms", 0.25, 50, []func(row) []string{matchesEtcd}}
 	// etcd's rise depends on when its garbage collector last ran.
