@@ -27,6 +27,8 @@ use crate::{
 /// The interval at which free space is measured while idle, because other programs can fill the
 /// disks too.
 const IDLE_LOOK: Duration = Duration::from_secs(1);
+/// After a commit, a compaction takes steps for as long as that took, but at most for this long.
+const COMPACTION_TURN_MAX: Duration = Duration::from_millis(250);
 
 /// An event in the inbox of the storage thread.
 pub(crate) enum StorageEvent {
@@ -105,6 +107,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
             }
         }
 
+        let commit_began = Instant::now();
         if schedule.take_due(rule, now_ms()) || stop {
             flush_in_background(&handle.store);
             look_at = Instant::now() + IDLE_LOOK;
@@ -113,11 +116,17 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
             return;
         }
 
-        if is_due(step_at) {
+        // On a disk with high latency, one commit follows another. With a single step between them,
+        // a compaction's hash would take longer than the interval between compactions.
+        let turn_ends = Instant::now() + commit_began.elapsed().min(COMPACTION_TURN_MAX);
+        while is_due(step_at) {
             waiting.check(handle);
             step_at = compaction_step(handle);
             if step_at.is_none() {
                 waiting.end(handle);
+            }
+            if is_due(Some(turn_ends)) {
+                break;
             }
         }
     }
