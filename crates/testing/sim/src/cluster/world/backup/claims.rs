@@ -77,7 +77,9 @@ impl Claims {
     /// Records a status, and returns whether its restore point must be checked again.
     fn note_status(&mut self, status: &Status, now_ms: u64, bucket: &Bucket) -> bool {
         let is_shipping = status.doing == Doing::Shipping;
-        if is_shipping && !self.was_shipping {
+        // A leader can begin to ship and start over between two ticks, which only its point shows.
+        let has_started_over = status.doing == Doing::Joining && status.index < self.index;
+        if is_shipping && !self.was_shipping || has_started_over {
             self.joined_ms = Some(now_ms);
         }
         if status.index < self.index {
