@@ -166,8 +166,8 @@ fn without_source(visits: &Visits, visit: &Visit) -> String {
         the backup or give up the rows";
     remedy.extend(compaction(visits).filter(|_| visits.serves()).map(|compaction| {
         format!(
-            "\nif only old revisions are corrupt, and no fault that `etcdutl check` lists is in a \
-             page, you can instead give up the history of all keys with {compaction}"
+            "\nif only old revisions are corrupt, and etcdutl check finds no corrupt page, you \
+             can instead give up the history of all keys with {compaction}"
         )
     }));
     remedy
