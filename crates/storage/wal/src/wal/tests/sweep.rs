@@ -124,7 +124,12 @@ fn start(fs: &MemFs, all: &Recovered, case: &str) -> Outcome {
     let torn = Wal::torn_tail(fs, dir());
     let open = |at| Wal::open(Arc::new(fs.clone()), dir(), &at, options(SEGMENT_BYTES));
     let Ok((wal, log)) = newest_snapshot(fs).and_then(open) else {
-        assert!(read.is_err(), "{case}: a reader accepts the WAL");
+        // `etcdutl check` makes both calls.
+        assert!(read.is_err() || torn.is_err(), "{case}: the readers accept the WAL");
+        assert!(
+            read.ok().is_none_or(|it| all.entries.ends_with(&it.entries)),
+            "{case}: wrong data"
+        );
         assert!(files(fs) == before, "{case}: the refusal has changed the files");
         return Outcome::Refused;
     };
