@@ -15,7 +15,7 @@ const SHOWN_MAX: usize = 128;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CorruptRow {
     pub bucket: Bucket,
-    /// The key as it was read, which may itself be corrupt. It is empty if unknown rows are missing.
+    /// The key as it was read, which may itself be corrupt. It is empty for unknown rows.
     pub key: Vec<u8>,
 }
 

@@ -1,7 +1,7 @@
 //! The free disk space that a defragmentation needs.
 //!
-//! The size of its copy is an estimate, which only decides whether it starts. What protects the disk
-//! is the spare space, which is checked after every step.
+//! The size of its copy is an estimate, which only decides whether it starts. What protects the
+//! disk is the spare space, which is checked after every step.
 
 use super::{COMMIT_BYTES, WAL_HEADROOM_BYTES};
 
@@ -24,7 +24,7 @@ impl Demand {
         if !self.rejects_puts {
             return self.usual_spare;
         }
-        // A copy that may outgrow the disk must stop while a step, a commit and a segment still fit.
+        // A copy that may outgrow the disk must stop while a step, a commit and a segment fit.
         let surely_fits = self.free >= self.in_use + COMMIT_BYTES;
         if surely_fits { COMMIT_BYTES } else { WAL_HEADROOM_BYTES }
     }

@@ -125,7 +125,7 @@ impl Sample {
     }
 }
 
-/// Returns the number of pages that LMDB gives to a value, which is 0 if a leaf holds two such rows.
+/// Returns how many pages LMDB gives to a value, which is 0 if a leaf holds two such rows.
 fn overflow_pages(row: Entry<'_>, page_bytes: usize) -> usize {
     let entry = OFFSET + ENTRY + row.key.len() + row.value_bytes();
     if HEADER + 2 * entry <= page_bytes {
@@ -134,8 +134,8 @@ fn overflow_pages(row: Entry<'_>, page_bytes: usize) -> usize {
     (HEADER + row.value_bytes()).div_ceil(page_bytes)
 }
 
-/// Chooses one page from each of [`SAMPLE_PAGES`] equal parts. Its place in the part varies, so that
-/// a pattern in the rows cannot match the distance.
+/// Chooses one page from each of [`SAMPLE_PAGES`] equal parts. Its place in the part varies, so
+/// that a pattern in the rows cannot match the distance.
 fn choose(pages: &[u64]) -> Vec<u64> {
     if pages.len() <= SAMPLE_PAGES {
         return pages.to_vec();
