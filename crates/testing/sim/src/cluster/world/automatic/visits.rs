@@ -172,9 +172,26 @@ impl Installation {
     /// Runs `etcdutl recover`, which orders nothing if it proposes a fenced member. It then refers
     /// the operator to that member, where it prints the same `--overrule` command as the member.
     fn recover_as_advised(&mut self, pod: usize) {
-        if !self.proposes_fenced(pod) {
+        if self.has_lost_successor(pod) {
+            self.keep_only(None, "pods start over, as for a restore");
+        } else if !self.proposes_fenced(pod) {
             self.recover(pod);
         }
+    }
+
+    /// Returns whether a recovery has replaced this pod's cluster, and only removed members of the
+    /// new one have data. `etcdutl recover` turns to that cluster, and advises a restore.
+    fn has_lost_successor(&self, pod: usize) -> bool {
+        let own = ClusterId(self.pods[pod].ids().0);
+        let listed = self.pods[..self.size].iter().filter(|it| it.server.data().is_some());
+        let (newer, others): (Vec<_>, Vec<_>) =
+            listed.map(Pod::report).partition(|it| it.supersedes(own));
+        let is_removed = |it: &MemberReport| it.members.iter().all(|peer| peer.id != it.member);
+
+        !newer.is_empty()
+            && newer.iter().all(is_removed)
+            && others.iter().all(|it| it.cluster == own)
+            && plan::plan(&newer, PlanOptions::default(), 0) == Err(plan::Refusal::NoSurvivor)
     }
 
     /// Returns whether a fenced member that this pod knows has newer data than all running ones.
