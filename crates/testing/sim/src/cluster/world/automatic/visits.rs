@@ -172,26 +172,29 @@ impl Installation {
     /// Runs `etcdutl recover`, which orders nothing if it proposes a fenced member. It then refers
     /// the operator to that member, where it prints the same `--overrule` command as the member.
     fn recover_as_advised(&mut self, pod: usize) {
-        if self.has_lost_successor(pod) {
-            self.keep_only(None, "pods start over, as for a restore");
-        } else if !self.proposes_fenced(pod) {
+        if !self.restore_without_survivor(pod) && !self.proposes_fenced(pod) {
             self.recover(pod);
         }
     }
 
-    /// Returns whether a recovery has replaced this pod's cluster, and only removed members of the
-    /// new one have data. `etcdutl recover` turns to that cluster, and advises a restore.
-    fn has_lost_successor(&self, pod: usize) -> bool {
+    /// Starts over if only removed members have data of this pod's cluster, or of the one that has
+    /// replaced it. `etcdutl recover` then finds no survivor, and advises a restore.
+    fn restore_without_survivor(&mut self, pod: usize) -> bool {
         let own = ClusterId(self.pods[pod].ids().0);
         let listed = self.pods[..self.size].iter().filter(|it| it.server.data().is_some());
         let (newer, others): (Vec<_>, Vec<_>) =
             listed.map(Pod::report).partition(|it| it.supersedes(own));
+        let found = if newer.is_empty() { &others } else { &newer };
         let is_removed = |it: &MemberReport| it.members.iter().all(|peer| peer.id != it.member);
 
-        !newer.is_empty()
-            && newer.iter().all(is_removed)
+        let is_lost = !found.is_empty()
+            && found.iter().all(is_removed)
             && others.iter().all(|it| it.cluster == own)
-            && plan::plan(&newer, PlanOptions::default(), 0) == Err(plan::Refusal::NoSurvivor)
+            && plan::plan(found, PlanOptions::default(), 0) == Err(plan::Refusal::NoSurvivor);
+        if is_lost {
+            self.keep_only(None, "pods start over, as for a restore");
+        }
+        is_lost
     }
 
     /// Returns whether a fenced member that this pod knows has newer data than all running ones.
@@ -231,6 +234,10 @@ impl Installation {
 
     /// Runs `etcdutl recover --overrule` for the cluster of a fenced pod.
     fn overrule(&mut self, pod: usize, by: u64) {
+        if self.restore_without_survivor(pod) {
+            return;
+        }
+
         let cluster = self.pods[pod].ids().0;
         let ours =
             self.pods[..self.size].iter().filter(|it| it.ids().0 == cluster && !it.is_fork());
