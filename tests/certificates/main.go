@@ -1,5 +1,6 @@
 // Compares the verdicts of oxetcd and etcd on seeded certificate chains, and fails if they differ.
 // The verdicts of etcd depend on the Go release that built it; oxetcd follows etcd 3.7 on Go 1.26.
+// It needs root and ip.
 package main
 
 import (
@@ -21,7 +22,6 @@ var (
 	firstSeed = flag.Uint64("seed", 0, "the seed of the first chain")
 	count     = flag.Uint64("chains", 1000, "the number of chains")
 	sample    = flag.Uint64("sample", 41, "test one chain in this many in roles that need a process each")
-	firstPort = flag.Int("port", 31500, "the first of 34 free ports on loopback")
 	scratch   string
 )
 
@@ -163,6 +163,7 @@ func report(chains []*chain, theirs, ours verdicts) bool {
 
 func main() {
 	flag.Parse()
+	launcher.IsolateNetwork()
 	if *etcd == "" || *oxetcd == "" || *count == 0 || *sample == 0 {
 		flag.Usage()
 		os.Exit(2)

@@ -27,6 +27,8 @@ const (
 	noStart  = "does not start"
 )
 
+const firstPort = 31500
+
 // These are offsets from the first port.
 const (
 	clientPort = iota
@@ -42,9 +44,9 @@ const (
 // The member presents this ordinary chain, unless its own certificate is being tested.
 var ordinary = newDraft(1 << 63).finish()
 
-func address(offset int) string { return fmt.Sprint("127.0.0.1:", *firstPort+offset) }
+func address(offset int) string { return fmt.Sprint("127.0.0.1:", firstPort+offset) }
 func mockURL(number int) string {
-	return fmt.Sprint("https://localhost:", *firstPort+firstMockPort+number)
+	return fmt.Sprint("https://localhost:", firstPort+firstMockPort+number)
 }
 
 func writePEM(name, label string, blocks ...[]byte) string {
@@ -78,7 +80,7 @@ func (p program) start(own *chain, chains []*chain, peers int) *launcher.Process
 	key := writePEM("own.key", "PRIVATE KEY",
 		must(x509.MarshalPKCS8PrivateKey(own.presented.PrivateKey)))
 	m := &launcher.Member{Program: p, Name: "default", Data: filepath.Join(scratch, "data"),
-		Scheme: "https", ClientPort: *firstPort + clientPort, PeerPort: *firstPort + peerPort}
+		Scheme: "https", ClientPort: firstPort + clientPort, PeerPort: firstPort + peerPort}
 	m.Log = newLog()
 	check(os.RemoveAll(m.Data))
 	cluster := m.Entry()

@@ -103,6 +103,17 @@ func (g Group) WorkingSet() int {
 	return firstNumber(usage) - firstNumber(inactive)
 }
 
+// Kills counts the processes that the kernel has killed for lack of memory.
+func (g Group) Kills() int {
+	file := "memory.oom_control"
+	if HasCgroupsV2() {
+		file = "memory.events"
+	}
+	_, count, found := strings.Cut(string(step.Must(os.ReadFile(g.file(file)))), "\noom_kill ")
+	step.Require(found, "%s does not count kills", g)
+	return firstNumber(count)
+}
+
 func firstNumber(text string) int { return step.Must(strconv.Atoi(strings.Fields(text)[0])) }
 
 // Enter returns a command line that runs the program in the group.

@@ -7,11 +7,8 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"syscall"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"oxetcd/tests/launcher/step"
 )
 
 // A Member listens on loopback.
@@ -69,14 +66,6 @@ func (m *Member) StartBare(flags ...string) error {
 func (m *Member) Halt() {
 	m.Kill()
 	m.Disconnect()
-}
-
-// StopInOrder is like Stop, but panics unless the member ends by that signal or with 0.
-func (m *Member) StopInOrder() {
-	m.Stop()
-	state := m.ExitState()
-	isTerminated := state.Sys().(syscall.WaitStatus).Signal() == syscall.SIGTERM
-	step.Require(state.Success() || isTerminated, "%s did not stop in order: %v", m.Name, state)
 }
 
 // TLSFlags returns the flags for mutual TLS with clients and peers, given the paths of three PEM files.

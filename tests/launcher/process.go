@@ -6,7 +6,6 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"sync"
 	"syscall"
 	"time"
 )
@@ -38,11 +37,7 @@ func (p *Process) Spawn(args ...string) error {
 	defer log.Close()
 	command, exited := Command(context.Background(), args...), make(chan struct{})
 	command.Stdout, command.Stderr = log, log
-	launch := p.Launch
-	if launch == nil {
-		launch = (*exec.Cmd).Start
-	}
-	if err := launch(command); err != nil {
+	if err := p.launcher()(command); err != nil {
 		return err
 	}
 	p.command, p.exited = command, exited
@@ -51,6 +46,19 @@ func (p *Process) Spawn(args ...string) error {
 		close(exited)
 	}()
 	return nil
+}
+
+func (p *Process) launcher() func(*exec.Cmd) error {
+	if p.Launch == nil {
+		return (*exec.Cmd).Start
+	}
+	return p.Launch
+}
+
+// WrapLaunch replaces Launch with a function that is given the previous one.
+func (p *Process) WrapLaunch(wrapper func(command *exec.Cmd, launch func(*exec.Cmd) error) error) {
+	launch := p.launcher()
+	p.Launch = func(command *exec.Cmd) error { return wrapper(command, launch) }
 }
 
 func (p *Process) Running() bool {
@@ -87,23 +95,4 @@ func (p *Process) Stop() {
 			p.Kill()
 		}
 	}
-}
-
-// Stutter pauses the process for a part of every period, until the returned function is called.
-func (p *Process) Stutter(pause, period time.Duration) (end func()) {
-	process := p.command.Process
-	ended := make(chan struct{})
-	go func() {
-		for {
-			process.Signal(syscall.SIGSTOP)
-			time.Sleep(pause)
-			process.Signal(syscall.SIGCONT)
-			select {
-			case <-ended:
-				return
-			case <-time.After(period - pause):
-			}
-		}
-	}()
-	return sync.OnceFunc(func() { ended <- struct{}{} })
 }

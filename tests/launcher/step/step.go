@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// patience limits every wait for a condition.
-const patience = time.Minute
+// Patience limits every wait for a condition.
+const Patience = time.Minute
 
 func Check(err error) {
 	if err != nil {
@@ -66,14 +66,15 @@ func Parallel(workers, count int, work func(int)) {
 	}
 }
 
-func Run(program string, arguments ...string) {
-	if output, err := exec.Command(program, arguments...).CombinedOutput(); err != nil {
-		panic(fmt.Errorf("%s failed: %w: %s", program, err, output))
-	}
+// Run returns the program's output.
+func Run(program string, arguments ...string) string {
+	output, err := exec.Command(program, arguments...).CombinedOutput()
+	Require(err == nil, "%s failed: %w: %s", program, err, output)
+	return string(output)
 }
 
 func Await(what string, condition func(context.Context) bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
 	for !condition(ctx) {
 		if ctx.Err() != nil {

@@ -8,17 +8,19 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
 var (
-	small    = Speed{IOPS: 500, Latency: time.Millisecond}
-	smallest = Speed{IOPS: 120, Latency: 3 * time.Millisecond}
-	distant  = Speed{IOPS: 3000, Latency: 20 * time.Millisecond}
+	small    = fault.Speed{IOPS: 500, Latency: time.Millisecond}
+	smallest = fault.Speed{IOPS: 120, Latency: 3 * time.Millisecond}
+	distant  = fault.Speed{IOPS: 3000, Latency: 20 * time.Millisecond}
 )
 
 // A measurement runs once the members serve and their volumes are limited.
@@ -26,16 +28,17 @@ type measurement func(tb *testbed, newPhase func() *phase) result
 
 type testCase struct {
 	name  string
-	speed Speed
+	speed fault.Speed
 	// rate is in puts a second.
 	rate float64
 	// Followers run from the start, while spares only have a volume.
 	followers, spares int
 	// backup enables oxetcd's continuous backup, to the member's own volume.
 	backup bool
-	// usesXFS replaces ext4, and usesGenerator is set if the load comes from `oxetcd bench`.
-	usesXFS, usesGenerator bool
-	measure                measurement
+	// usesGenerator is set if the load comes from `oxetcd bench`.
+	usesGenerator bool
+	fileSystem    fault.FileSystem
+	measure       measurement
 }
 
 var cases = []testCase{
@@ -51,18 +54,24 @@ var cases = []testCase{
 	{name: "stop", speed: smallest, rate: 30, measure: measureStop},
 	{name: "epoch", speed: small, measure: measureEpoch},
 	{name: "epoch-unlimited", measure: measureEpoch},
-	{name: "xfs-3000", rate: 200, usesXFS: true, usesGenerator: true, measure: measureKubernetes(3000)},
-	{name: "xfs-30000", rate: 200, usesXFS: true, usesGenerator: true, measure: measureKubernetes(30_000)},
+	{name: "xfs-3000", rate: 200, fileSystem: fault.XFS, usesGenerator: true, measure: measureKubernetes(3000)},
+	{name: "xfs-30000", rate: 200, fileSystem: fault.XFS, usesGenerator: true, measure: measureKubernetes(30_000)},
 }
 
-func (t testCase) run(s launcher.Server, dir string) result {
+func (t testCase) run(s launcher.Server, dir string) (r result) {
 	tb := newTestbed(s, 1+t.followers+t.spares, dir, t.name)
 	defer tb.Close()
-	tb.mountVolumes(t.usesXFS)
+	fault.Scope(func(in *fault.Injector) {
+		tb.mountVolumes(in, t.fileSystem)
+		r = t.runOn(tb)
+	})
+	return r
+}
 
+func (t testCase) runOn(tb *testbed) result {
 	bounded(func(ctx context.Context) {
 		if t.backup {
-			tb.startAged(ctx, "--backup-url=file://"+tb.volumes[0].path+"/backup")
+			tb.startAged(ctx, "--backup-url=file://"+filepath.Dir(tb.Members[0].Data)+"/backup")
 			// The first full backup must be over before the measurement.
 			retry(ctx, func() { tb.backUp(ctx) })
 		} else {
@@ -76,7 +85,10 @@ func (t testCase) run(s launcher.Server, dir string) result {
 	// The members commit what their start has changed.
 	time.Sleep(2 * time.Second)
 	for _, v := range tb.volumes {
-		v.limit(t.speed)
+		v.Flush()
+		if t.speed.IOPS > 0 {
+			v.Throttle(t.speed)
+		}
 	}
 
 	w := newWorkload(measuringSeed)
@@ -109,22 +121,23 @@ func measureStop(tb *testbed, newPhase func() *phase) result {
 		p.abandon()
 		began := time.Now()
 		defer func() { took = time.Since(began) }()
-		m.StopInOrder()
+		fault.Terminate(&m.Process)
 	})
 	return result{p.outcome, []reading{{stopDuration, took.Seconds()}}}
 }
 
 func measureEpoch(tb *testbed, newPhase func() *phase) result {
 	m, p := tb.Members[0], newPhase()
+	before := tb.volumes[0].Traffic()
 	cpuBefore := m.CPU()
 	p.observe(func(ctx context.Context) { p.failedPuts = p.workload.epoch(ctx, m, p.workload.draw) })
 
-	traffic, puts := tb.volumes[0].traffic(), float64(*objects)
+	traffic, puts := tb.volumes[0].Traffic(), float64(*objects)
 	var backend syscall.Stat_t
 	step.Check(syscall.Stat(tb.backend(m), &backend))
 	return result{p.outcome, []reading{
-		{operationsPerPut, float64(traffic.Operations) / puts},
-		{kilobytesPerPut, float64(traffic.Bytes) / 1e3 / puts},
+		{operationsPerPut, float64(traffic.Operations-before.Operations) / puts},
+		{kilobytesPerPut, float64(traffic.Bytes-before.Bytes) / 1e3 / puts},
 		{cpuPerPut, float64((m.CPU() - cpuBefore).Microseconds()) / puts},
 		{duration, p.duration.Seconds()},
 		{backendSize, float64(backend.Blocks) * 512 / 1e6},

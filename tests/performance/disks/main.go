@@ -37,11 +37,6 @@ var (
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) == 3 && os.Args[1] == deviceCommand {
-		serveDevice(os.Args[2])
-		return
-	}
-
 	chosen := launcher.Choice("cases", cases, func(c testCase) string { return c.name })
 	servers := launcher.ParseServers()
 	if *objects < 100 || *epochs < 1 || *quiet <= 0 || *patience <= 0 {

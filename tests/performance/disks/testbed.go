@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -21,7 +22,7 @@ var backendFiles = map[string]string{"oxetcd": "member/snap/oxetcd/data.mdb", "e
 
 type testbed struct {
 	*launcher.Cluster
-	volumes []*volume
+	volumes []*fault.Disk
 	// agedRevision is the last revision of the aged store.
 	agedRevision int64
 }
@@ -39,28 +40,13 @@ func newTestbed(s launcher.Server, size int, dir, name string) *testbed {
 	return tb
 }
 
-func (tb *testbed) mountVolumes(usesXFS bool) {
+func (tb *testbed) mountVolumes(in *fault.Injector, kind fault.FileSystem) {
 	for _, m := range tb.Members {
-		v := &volume{path: m.Data}
+		v := in.Disk(m)
+		v.MountVolume(m.Data, kind)
 		tb.volumes = append(tb.volumes, v)
-		v.mount(usesXFS)
-		m.Data = filepath.Join(v.path, "data")
+		m.Data = filepath.Join(m.Data, "data")
 	}
-}
-
-func (tb *testbed) Close() {
-	for _, v := range tb.volumes {
-		v.release()
-	}
-	for _, m := range tb.Members {
-		m.Halt()
-	}
-
-	// The namespace of each device keeps the earlier volumes mounted.
-	for _, v := range slices.Backward(tb.volumes) {
-		v.remove()
-	}
-	tb.Cluster.Close()
 }
 
 // start closes the client of the member's previous process.
@@ -122,7 +108,7 @@ func (tb *testbed) grow(ctx context.Context) {
 		step.Must(m.Client.Get(ctx, "none"))
 	}
 	for _, m := range slices.Backward(tb.Members) {
-		m.StopInOrder()
+		fault.Terminate(&m.Process)
 	}
 	for _, m := range followers {
 		run("cp", tb.backend(leader), tb.backend(m))
@@ -136,6 +122,20 @@ func (tb *testbed) grow(ctx context.Context) {
 
 func revision(ctx context.Context, m *launcher.Member) int64 {
 	return step.Must(m.Client.Get(ctx, "none", clientv3.WithSerializable())).Header.Revision
+}
+
+// bounded gives the work a context that ends after -patience.
+func bounded(work func(context.Context)) {
+	ctx, cancel := context.WithTimeout(context.Background(), *patience)
+	defer cancel()
+	work(ctx)
+}
+
+func run(args ...string) {
+	bounded(func(ctx context.Context) {
+		output, err := launcher.Command(ctx, args...).CombinedOutput()
+		step.Require(err == nil, "%s failed: %v: %s", args[0], err, output)
+	})
 }
 
 // retry repeats a step until it succeeds or the context ends.

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -128,6 +129,6 @@ func age(s launcher.Server, dir string) {
 		})
 	}
 
-	m.StopInOrder()
+	fault.Terminate(&m.Process)
 	step.Check(os.Rename(m.Data, agedStore(s)))
 }

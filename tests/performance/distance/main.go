@@ -3,11 +3,10 @@
 //	distance [-oxetcd PATH] [-etcd PATH] [-variants a,b] [-requests a,b] [-duration 10s]
 //
 // It exits with 1 if oxetcd fails a request, or is slower than etcd by more than a margin for noise.
-// It needs root, ip and /dev/net/tun. `docs/internals/benchmarks.md` describes the method.
+// It needs root, ip, nft and /dev/net/tun. `docs/internals/benchmarks.md` describes the method.
 package main
 
 import (
-	"context"
 	"flag"
 	"log"
 	"path/filepath"
@@ -22,8 +21,8 @@ type variant struct {
 	name      string
 	size      int
 	roundTrip time.Duration
-	// The share of the packets that are lost.
-	loss float64
+	// The percentage of the packets that are lost.
+	loss int
 	rate int
 	// Whether a member also catches up.
 	catchesUp bool
@@ -33,7 +32,7 @@ var variants = []variant{
 	{name: "far", size: 3, roundTrip: 40 * time.Millisecond, rate: 20, catchesUp: true},
 	{name: "far-busy", size: 3, roundTrip: 40 * time.Millisecond, rate: 2000},
 	{name: "five", size: 5, roundTrip: 40 * time.Millisecond, rate: 200},
-	{name: "loss", size: 3, roundTrip: 40 * time.Millisecond, loss: 0.01, rate: 200},
+	{name: "loss", size: 3, roundTrip: 40 * time.Millisecond, loss: 1, rate: 200},
 	{name: "near", size: 3, roundTrip: 2 * time.Millisecond, rate: 20, catchesUp: true},
 	{name: "near-busy", size: 3, roundTrip: 2 * time.Millisecond, rate: 2000},
 }
@@ -42,17 +41,15 @@ var variants = []variant{
 func measure(servers []launcher.Server, v variant, requests []request, duration time.Duration, work string) map[cell]result {
 	results := map[cell]result{}
 	for _, s := range servers {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Minute)
-		tb := startTestbed(ctx, s, v, filepath.Join(work, v.name+"-"+s.Name))
-		for _, r := range requests {
-			tb.findRoles()
-			if result, applies := r.measure(tb, duration); applies {
-				log.Printf("%s, %s, %s: %+v", v.name, s.Name, r.name, result)
-				results[cell{v.name, r.name, s.Name}] = result
+		withTestbed(s, v, filepath.Join(work, v.name+"-"+s.Name), func(tb *testbed) {
+			for _, r := range requests {
+				tb.findRoles()
+				if result, applies := r.measure(tb, duration); applies {
+					log.Printf("%s, %s, %s: %+v", v.name, s.Name, r.name, result)
+					results[cell{v.name, r.name, s.Name}] = result
+				}
 			}
-		}
-		cancel()
-		tb.Close()
+		})
 	}
 	return results
 }
@@ -67,11 +64,9 @@ func main() {
 		log.Fatal("invalid -duration: expected at least 1s")
 	}
 	work := launcher.Isolate()
-	network := newNetwork()
 
 	t := table{launcher.Names(servers), *chosenVariants, *chosenRequests, map[cell]result{}}
 	for _, v := range t.variants {
-		network.conditions.Store(&v)
 		t.fill(v, func(requests []request) map[cell]result { return measure(servers, v, requests, *duration, work) })
 	}
 	t.print()

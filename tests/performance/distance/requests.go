@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -143,7 +144,8 @@ func catchUp(tb *testbed, _ time.Duration) (result, bool) {
 	if !tb.catchesUp {
 		return result{}, false
 	}
-	tb.other.Halt()
+	fault.Kill(&tb.other.Process)
+	tb.other.Disconnect()
 	fill(tb, tb.leader)
 	began := time.Now()
 	step.Check(tb.other.Start())

@@ -33,7 +33,7 @@ type table struct {
 func (v variant) title() string {
 	title := fmt.Sprintf("%d members, %d ms, %d/s", v.size, v.roundTrip.Milliseconds(), v.rate)
 	if v.loss > 0 {
-		title += fmt.Sprintf(", %.0f%% loss", v.loss*100)
+		title += fmt.Sprintf(", %d%% loss", v.loss)
 	}
 	return title
 }

@@ -4,11 +4,11 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 )
 
 type testbed struct {
@@ -20,18 +20,29 @@ type testbed struct {
 	leader, follower, other *launcher.Member
 }
 
-func startTestbed(ctx context.Context, s launcher.Server, v variant, dir string) *testbed {
-	c := launcher.NewCluster(s, v.size, dir, dir)
-	for _, m := range c.Members {
-		m.CustomPeerURL = peerURL(farAddress, m)
-		m.Flags = []string{"--listen-peer-urls=" + peerURL(nearAddress, m)}
-	}
-	c.Found()
-	c.AwaitService()
+// mtu is about that of a cloud's network with jumbo frames.
+const mtu = 8900
 
-	// The members open their last connections and agree on a version meanwhile.
-	time.Sleep(3 * time.Second)
-	return &testbed{Cluster: c, variant: v, ctx: ctx}
+// withTestbed panics unless packets were delayed, and lost if the variant says so.
+func withTestbed(s launcher.Server, v variant, dir string, use func(*testbed)) {
+	c := launcher.NewCluster(s, v.size, dir, dir)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Minute)
+	defer cancel()
+
+	fault.Scope(func(in *fault.Injector) {
+		links := in.LinksWithMTU(mtu, c.Members...)
+		links.Delay(v.roundTrip)
+		if v.loss > 0 {
+			links.LoseEverywhere(v.loss)
+		}
+		c.Found()
+		c.AwaitService()
+
+		// The members open their last connections and agree on a version meanwhile.
+		time.Sleep(3 * time.Second)
+		use(&testbed{Cluster: c, variant: v, ctx: ctx})
+	})
 }
 
 // findRoles must precede each measurement, because the previous one may have caused an election.
@@ -40,8 +51,4 @@ func (tb *testbed) findRoles() {
 	leader := slices.Index(tb.Members, tb.leader)
 	tb.follower = tb.Members[(leader+1)%tb.size]
 	tb.other = tb.Members[(leader+2)%tb.size]
-}
-
-func peerURL(address string, m *launcher.Member) string {
-	return fmt.Sprintf("http://%s:%d", address, m.PeerPort)
 }

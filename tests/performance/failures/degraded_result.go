@@ -1,14 +1,11 @@
-// The figures of a degraded cluster, with their table and their verdict.
+// The figures of a degraded cluster, with their verdict.
 
 package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"time"
-
-	"oxetcd/tests/launcher"
 )
 
 // A sample has the requests that began after the grace period.
@@ -42,8 +39,8 @@ func (s sample) percentile(percent int) time.Duration { return s.times[(len(s.ti
 
 func (s sample) failures() string { return fmt.Sprint(s.failed, " of ", len(s.times)) }
 
-// harm is the result of one round.
-type harm struct {
+// damage is the result of one round.
+type damage struct {
 	// Why the round could not be measured, if so.
 	broken error
 	// The client that knows all endpoints, and those that know one.
@@ -64,37 +61,9 @@ func wrongWrites(history []request, versions map[string]int64) (count int) {
 }
 
 type degradedRow struct {
-	degradation
+	failure
 	// The results by the name of the server.
-	cells map[string]harm
-}
-
-var degradedFigures = launcher.Figures[harm]{
-	{"Failed requests", func(h harm) any { return h.balanced.failures() }},
-	{"Last failure, ms", func(h harm) any { return h.balanced.lastFailure.Milliseconds() }},
-	{"p99, ms", func(h harm) any { return h.balanced.percentile(99).Milliseconds() }},
-	{"Lost leases", func(h harm) any { return h.lostLeases }},
-	{"Lost watches", func(h harm) any { return h.lostWatches }},
-	{"Stale watches", func(h harm) any { return h.staleWatches }},
-	{"Failed on that member", func(h harm) any { return h.onVictim.failures() }},
-	{"Failed on the others", func(h harm) any { return h.onOthers.failures() }},
-	{"Median on the others, ms", func(h harm) any { return h.onOthers.percentile(50).Milliseconds() }},
-	{"Elections", func(h harm) any { return h.elections }},
-}
-
-func printDegradedTable(names []string, rows []degradedRow) {
-	fmt.Printf("\nEach cell shows %s in one round with three members.\n\n", launcher.SideBySide(names))
-	table := launcher.NewTable(os.Stdout, launcher.Left("Degradation"), degradedFigures.Columns())
-
-	for _, r := range rows {
-		measured := make([]*harm, len(names))
-		for n, name := range names {
-			if h := r.cells[name]; h.broken == nil {
-				measured[n] = &h
-			}
-		}
-		table.Row(append([]string{r.title}, degradedFigures.Cells(measured, "?")...)...)
-	}
+	cells map[string]damage
 }
 
 func (r degradedRow) judge() (problems []string) {
@@ -103,8 +72,8 @@ func (r degradedRow) judge() (problems []string) {
 			problems = append(problems, r.name+": "+fmt.Sprintf(format, values...))
 		}
 	}
-	for name, h := range r.cells {
-		require(h.broken == nil, "the round on %s was not measured: %v", name, h.broken)
+	for name, d := range r.cells {
+		require(d.broken == nil, "the round on %s was not measured: %v", name, d.broken)
 	}
 
 	ours, has := r.cells["oxetcd"]

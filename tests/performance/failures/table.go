@@ -1,22 +1,28 @@
-// The Markdown table.
+// The tables of the benchmark.
 
 package main
 
 import (
 	"fmt"
-	"os"
 
 	"oxetcd/tests/launcher"
 )
 
-type row struct {
-	variant variant
-	event   event
-	// The rounds by the name of the server.
-	cells map[string]results
+// cellsOf shows the servers side by side, with a question mark for one that was not measured.
+func cellsOf[R interface{ isMeasured() bool }](figures launcher.Figures[R], servers []launcher.Server, byServer map[string]R) []string {
+	measured := make([]*R, len(servers))
+	for n, s := range servers {
+		if r := byServer[s.Name]; r.isMeasured() {
+			measured[n] = &r
+		}
+	}
+	return figures.Cells(measured, "?")
 }
 
-var figures = launcher.Figures[results]{
+func (rs results) isMeasured() bool { return rs.total().broken == nil }
+func (d damage) isMeasured() bool   { return d.broken == nil }
+
+var eventFigures = launcher.Figures[results]{
 	{"Failed requests", func(rs results) any { return rs.total().failed() }},
 	{"Median gap, ms", func(rs results) any { return rs.medianGap().Milliseconds() }},
 	{"Worst gap, ms", func(rs results) any { return rs.total().gap.Milliseconds() }},
@@ -33,17 +39,15 @@ func lateShare(rs results, s share) string {
 	return fmt.Sprintf("%.1f%%", s.percent())
 }
 
-func printTable(names []string, rows []row) {
-	fmt.Printf("Each cell shows %s. Rounds for each cell: %d.\n\n", launcher.SideBySide(names), len(rows[0].cells[names[0]]))
-	table := launcher.NewTable(os.Stdout, launcher.Left("Event", "Members"), figures.Columns())
-
-	for _, r := range rows {
-		measured := make([]*results, len(names))
-		for n, name := range names {
-			if rs := r.cells[name]; rs.total().broken == "" {
-				measured[n] = &rs
-			}
-		}
-		table.Row(append([]string{r.event.title, r.variant.title}, figures.Cells(measured, "?")...)...)
-	}
+var degradedFigures = launcher.Figures[damage]{
+	{"Failed requests", func(d damage) any { return d.balanced.failures() }},
+	{"Last failure, ms", func(d damage) any { return d.balanced.lastFailure.Milliseconds() }},
+	{"p99, ms", func(d damage) any { return d.balanced.percentile(99).Milliseconds() }},
+	{"Lost leases", func(d damage) any { return d.lostLeases }},
+	{"Lost watches", func(d damage) any { return d.lostWatches }},
+	{"Stale watches", func(d damage) any { return d.staleWatches }},
+	{"Failed on that member", func(d damage) any { return d.onVictim.failures() }},
+	{"Failed on the others", func(d damage) any { return d.onOthers.failures() }},
+	{"Median on the others, ms", func(d damage) any { return d.onOthers.percentile(50).Milliseconds() }},
+	{"Elections", func(d damage) any { return d.elections }},
 }

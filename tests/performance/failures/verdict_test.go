@@ -32,13 +32,13 @@ func TestVerdictNamesEachProblemAndAllowsNoise(t *testing.T) {
 		{oneWrite(1, 2, nil), nil, "APPLIED TWICE"},
 		{oneWrite(1, 2, timeout), nil, "APPLIED TWICE"},
 		{oneWrite(1, 0, nil), nil, "LOST"},
-		{oneWrite(1, 1, nil), results{{broken: "no leader"}}, "not measured"},
+		{oneWrite(1, 1, nil), results{{broken: errors.New("no leader")}}, "not measured"},
 	} {
 		cells := map[string]results{"oxetcd": test.oxetcd}
 		if test.etcd != nil {
 			cells["etcd"] = test.etcd
 		}
-		got := strings.Join(judge([]row{{cells: cells}}), "\n")
+		got := strings.Join(judgeEvents([]eventRow{{cells: cells}}), "\n")
 		if !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("got %q, want %q", got, test.want)
 		}
@@ -47,26 +47,26 @@ func TestVerdictNamesEachProblemAndAllowsNoise(t *testing.T) {
 
 func TestDegradedVerdictNamesEachProblemAfterTheGracePeriod(t *testing.T) {
 	struck := time.Now()
-	failure := func(after time.Duration) []request {
+	failed := func(after time.Duration) []request {
 		return []request{{"write", "k", struck.Add(after), struck.Add(after), errors.New("timed out")}}
 	}
-	for want, spoil := range map[string]func(*harm){
-		"":              func(h *harm) { h.balanced.add(failure(time.Second-1), struck, time.Second) },
-		"timed out":     func(h *harm) { h.balanced.add(failure(time.Second), struck, time.Second) },
-		"other members": func(h *harm) { h.onOthers.add(failure(time.Second), struck, time.Second) },
-		"twice":         func(h *harm) { h.wrongWrites = wrongWrites(failure(0), map[string]int64{"k": 2}) },
-		"lost 1 writes": func(h *harm) { h.wrongWrites = wrongWrites([]request{{kind: "write", key: "k"}}, nil) },
-		"1 leases":      func(h *harm) { h.lostLeases = 1 },
-		"1 watches":     func(h *harm) { h.lostWatches = 1 },
-		"stale":         func(h *harm) { h.staleWatches = 1 },
-		"slow leader":   func(h *harm) { h.elections = 0 },
-		"p99":           func(h *harm) { h.balanced.times = []time.Duration{time.Second} },
-		"not measured":  func(h *harm) { h.broken = errors.New("no leader") },
+	for want, spoil := range map[string]func(*damage){
+		"":              func(d *damage) { d.balanced.add(failed(time.Second-1), struck, time.Second) },
+		"timed out":     func(d *damage) { d.balanced.add(failed(time.Second), struck, time.Second) },
+		"other members": func(d *damage) { d.onOthers.add(failed(time.Second), struck, time.Second) },
+		"twice":         func(d *damage) { d.wrongWrites = wrongWrites(failed(0), map[string]int64{"k": 2}) },
+		"lost 1 writes": func(d *damage) { d.wrongWrites = wrongWrites([]request{{kind: "write", key: "k"}}, nil) },
+		"1 leases":      func(d *damage) { d.lostLeases = 1 },
+		"1 watches":     func(d *damage) { d.lostWatches = 1 },
+		"stale":         func(d *damage) { d.staleWatches = 1 },
+		"slow leader":   func(d *damage) { d.elections = 0 },
+		"p99":           func(d *damage) { d.balanced.times = []time.Duration{time.Second} },
+		"not measured":  func(d *damage) { d.broken = errors.New("no leader") },
 	} {
-		theirs := harm{balanced: sample{times: []time.Duration{0}}, elections: 1}
+		theirs := damage{balanced: sample{times: []time.Duration{0}}, elections: 1}
 		ours := theirs
 		spoil(&ours)
-		r := degradedRow{degradation{replaces: true}, map[string]harm{"oxetcd": ours, "etcd": theirs}}
+		r := degradedRow{failure{replaces: true}, map[string]damage{"oxetcd": ours, "etcd": theirs}}
 		if got := strings.Join(r.judge(), "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -206,8 +206,9 @@ func (tb *testbed) restartAll() {
 
 func (tb *testbed) restart(m *member) {
 	tb.setStopped(m)
-	m.stop()
-	step.Require(m.ExitState().Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL, "%s was killed while it stopped", m.Name)
+	m.requireRunning()
+	m.Disconnect()
+	fault.Terminate(&m.Process)
 
 	step.Check(m.Start())
 	tb.setStopped(nil)

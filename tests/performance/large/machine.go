@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 )
 
 // runGroup is the parent of all other groups.
@@ -89,6 +90,13 @@ func (d *disk) remount() {
 type traffic struct{ read, written float64 }
 
 func (t traffic) total() float64 { return t.read + t.written }
+
+// requireLimited panics if the disk was faster than its limit. The kernel does not count the requests
+// that it holds up. It permits short bursts, and cgroup v2 exempts the journal.
+func (t traffic) requireLimited(took time.Duration) {
+	most := max(t.read, t.written)
+	require(diskSeconds(most) <= 1.1*took.Seconds()+0.25, "%w: the limited disk moved %.0f MB in %v", fault.ErrMissed, most/1e6, took)
+}
 
 // meter returns a function that tells the traffic from now on.
 func (d *disk) meter() func() traffic {

@@ -3,7 +3,7 @@
 //	large -oxetcd PATH [-etcd PATH] [-only SERVER] [-size GB] [-steps a,b] [-full] [-dir DIR] [-keep] [-targets=false]
 //
 // It exits with 1 if oxetcd fails a step or misses a target.
-// It needs root, cgroups, losetup, mkfs.ext4 and fstrim. `docs/internals/benchmarks.md` describes the method.
+// It needs root, ip, cgroups, losetup, mkfs.ext4 and fstrim. `docs/internals/benchmarks.md` describes the method.
 package main
 
 import (
@@ -18,6 +18,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"oxetcd/tests/launcher"
 )
 
 const allSteps = "restart,gets,list,snapshot,compaction,defrag,join,backup,restore,takeover,renewal"
@@ -37,12 +39,12 @@ var (
 	keep        = flag.Bool("keep", false, "keep oxetcd's store in -dir, where the next run finds it")
 	etcdLimit   = flag.Duration("etcd-limit", 3*time.Minute, "the time limit of each of etcd's steps")
 	oxetcdLimit = flag.Duration("oxetcd-limit", 20*time.Minute, "the time limit of each of oxetcd's steps")
-	port        = flag.Int("port", 24100, "the first of four local `ports`")
 )
 
 func main() {
 	log.SetFlags(log.Ltime)
 	flag.Parse()
+	launcher.IsolateNetwork()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	signal.Ignore(syscall.SIGPIPE) // A closed pipe must not prevent the cleanup.
@@ -77,7 +79,6 @@ func validate() {
 	for name := range strings.SplitSeq(*steps, ",") {
 		require(slices.Contains(strings.Split(allSteps, ","), name), "unknown step %q: expected some of %s", name, allSteps)
 	}
-	require(os.Geteuid() == 0, "loop devices and cgroups need root")
 	*dir = must(filepath.Abs(*dir))
 	for _, binary := range []*string{oxetcd, etcd} {
 		if *binary != "" {

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 )
 
 // Estimated file sizes, as shares of dbSize.
@@ -335,6 +336,10 @@ func (b *bench) record(m *member, name string) *row {
 		}
 	}
 	b.add(r)
+	// Other failures of etcd are results, but this is one of the benchmark.
+	if errors.Is(err, fault.ErrMissed) {
+		panic(err)
+	}
 	return r
 }
 

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 )
 
 // A trial is one step on one member. It fills in its row.
@@ -66,7 +67,10 @@ func (t trial) timed(withPuts bool, work func()) {
 			t.moved = joiner()
 		}
 	}()
+
 	work()
+	own().requireLimited(time.Since(began))
+	joiner().requireLimited(time.Since(began))
 }
 
 // offline measures from a cold cache until the member serves. No member may be running.
@@ -96,6 +100,7 @@ func (t trial) warm() (report func()) {
 		return func() {}
 	}
 	cold := t.readHot(t.ctx, t.m)
+	require(cold > 0, "%w: the working set stayed in the cache", fault.ErrMissed)
 	before := t.readHot(t.ctx, t.m)
 	return func() {
 		log.Printf("%s: %.0f%% of the working set came from the disk again (%.0f%% before the step; 100%% is %.0f MB)",
@@ -116,7 +121,8 @@ func (t trial) restart() {
 		// On average, a crash leaves half of --snapshot-count entries to be read from the WAL.
 		parallel(16, min(5000, t.keys/20), func(int) { must(t.m.Client.Do(t.ctx, put(rand.IntN(t.keys)))) })
 		revision = t.m.revision(t.ctx)
-		t.m.Halt()
+		fault.Kill(&t.m.Process)
+		t.m.Disconnect()
 	} else {
 		t.store, t.note = largest(t.m.db()), "first start on the snapshot"
 		t.needed = t.store
@@ -137,6 +143,7 @@ func (t trial) gets() {
 			count++
 		}
 	})
+	require(t.moved.read > 0, "%w: the keys stayed in the cache", fault.ErrMissed)
 	t.note = fmt.Sprintf("%.0f gets read %.2f times their size", count, t.moved.read/returned)
 }
 

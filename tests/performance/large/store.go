@@ -23,6 +23,9 @@ import (
 	"oxetcd/tests/launcher"
 )
 
+// Each member has two ports, in the program's own network.
+const firstPort = 24100
+
 type member struct {
 	launcher.Member
 	server string
@@ -35,7 +38,7 @@ func newMember(server, data string, number int, g launcher.Group) *member {
 		program = g.Enter(*oxetcd, "--auto-defrag-percent=0")
 	}
 	m := &member{launcher.Member{Program: program, Name: fmt.Sprint("m", number), Data: data,
-		Scheme: "http", ClientPort: *port + 2*number, PeerPort: *port + 2*number + 1}, server}
+		Scheme: "http", ClientPort: firstPort + 2*number, PeerPort: firstPort + 2*number + 1}, server}
 	m.Log = filepath.Join(*dir, server+"-"+filepath.Base(data)+".log")
 	return m
 }

@@ -1,6 +1,6 @@
 // The model of a cloud volume: writes wait in one queue for their allowance, and reads are free.
 
-package main
+package fault
 
 import (
 	"sync"
@@ -21,8 +21,8 @@ type Speed struct {
 	Latency time.Duration
 }
 
-// Traffic counts writes.
-type Traffic struct{ Operations, Bytes int }
+// Traffic counts writes. Delayed counts those that a limit has held up.
+type Traffic struct{ Operations, Bytes, Delayed int }
 
 // An allowance is used up until this time.
 type allowance struct{ until time.Time }
@@ -42,11 +42,10 @@ type Meter struct {
 	operations, bytes allowance
 }
 
-// Limit also resets the traffic.
 func (m *Meter) Limit(speed Speed, _ *struct{}) error {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	m.speed, m.traffic = speed, Traffic{}
+	m.speed = speed
 	return nil
 }
 
@@ -69,7 +68,11 @@ func (m *Meter) admit(now time.Time, bytes int) time.Time {
 		return now
 	}
 
-	return now.Add(m.speed.Latency + max(
+	delay := m.speed.Latency + max(
 		m.operations.spend(now, time.Duration(operations)*time.Second/time.Duration(m.speed.IOPS)),
-		m.bytes.spend(now, time.Duration(bytes)*time.Second/bytesPerSecond)))
+		m.bytes.spend(now, time.Duration(bytes)*time.Second/bytesPerSecond))
+	if delay > 0 {
+		m.traffic.Delayed++
+	}
+	return now.Add(delay)
 }

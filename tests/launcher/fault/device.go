@@ -1,6 +1,6 @@
 // The process that keeps a volume's blocks in memory, and serves them as a metered FUSE file.
 
-package main
+package fault
 
 import (
 	"net"
@@ -24,6 +24,14 @@ type device struct {
 	fuse.RawFileSystem
 	meter  Meter
 	blocks []byte
+}
+
+// Any program with this package can serve as the device.
+func init() {
+	if len(os.Args) == 3 && os.Args[1] == deviceCommand {
+		serveDevice(os.Args[2])
+		os.Exit(0)
+	}
 }
 
 // serveDevice mounts the file, and then offers its Meter on a socket next to it.
@@ -65,12 +73,4 @@ func (d *device) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32
 	written := copy(d.blocks[in.Offset:], data)
 	sleepUntil(due)
 	return uint32(written), fuse.OK
-}
-
-// sleepUntil leaves the end of the wait to the kernel, because Go's timers can be a millisecond late.
-func sleepUntil(due time.Time) {
-	time.Sleep(time.Until(due) - 2*time.Millisecond)
-	for left := time.Until(due); left > 0; left = time.Until(due) {
-		unix.Nanosleep(new(unix.NsecToTimespec(left.Nanoseconds())), nil)
-	}
 }

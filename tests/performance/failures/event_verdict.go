@@ -1,4 +1,4 @@
-// The conditions under which the benchmark fails.
+// The conditions under which the table of events fails.
 
 package main
 
@@ -16,14 +16,20 @@ const (
 
 func withMargin(d time.Duration) time.Duration { return d + d*gapMarginPercent/100 + gapMargin }
 
-func judge(rows []row) (problems []string) {
+type eventRow struct {
+	setting
+	// The rounds by the name of the server.
+	cells map[string]results
+}
+
+func judgeEvents(rows []eventRow) (problems []string) {
 	for _, r := range rows {
 		report := func(format string, values ...any) {
-			problems = append(problems, r.variant.name+"-"+r.event.name+": "+fmt.Sprintf(format, values...))
+			problems = append(problems, r.variant.name+"-"+r.failure.name+": "+fmt.Sprintf(format, values...))
 		}
 		measured := 0
 		for name, rounds := range r.cells {
-			if cause := rounds.total().broken; cause != "" {
+			if cause := rounds.total().broken; cause != nil {
 				report("a round on %s was not measured: %s", name, cause)
 			} else {
 				measured++

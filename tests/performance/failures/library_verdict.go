@@ -19,18 +19,20 @@ const (
 	brokenRoundsToFail = 3
 )
 
-type row struct {
+type libraryRow struct {
 	library     library
 	credentials credentials
-	fault       fault
+	failure     failure
 	// rounds has the result of each round on each server, by the server's name.
 	rounds []map[string]cell
 }
 
-func (r row) String() string { return r.library.name + "-" + r.credentials.name + "-" + r.fault.name }
+func (r libraryRow) String() string {
+	return r.library.name + "-" + r.credentials.name + "-" + r.failure.name
+}
 
 // total sums a value over the rounds that were measured on a server.
-func (r row) total(server string, value func(cell) int) (sum int) {
+func (r libraryRow) total(server string, value func(cell) int) (sum int) {
 	for _, cells := range r.rounds {
 		if c, ran := cells[server]; ran && c.broken == "" {
 			sum += value(c)
@@ -53,7 +55,7 @@ type verdict struct {
 }
 
 // judge measures a scenario, and does so again while a suspicion stands. It returns all rounds.
-func judge(measure func(attempt int) []row) ([]row, verdict) {
+func judge(measure func(attempt int) []libraryRow) ([]libraryRow, verdict) {
 	rows := measure(1)
 	for attempt := 2; ; attempt++ {
 		var v verdict
@@ -71,7 +73,7 @@ func judge(measure func(attempt int) []row) ([]row, verdict) {
 	}
 }
 
-func (v *verdict) inspect(r row) {
+func (v *verdict) inspect(r libraryRow) {
 	v.inspectMeasurements(r)
 	for h := range harms {
 		ours := r.total("oxetcd", func(c cell) int { return c.harm[h] })
@@ -87,7 +89,7 @@ func (v *verdict) inspect(r row) {
 	}
 }
 
-func (v *verdict) inspectMeasurements(r row) {
+func (v *verdict) inspectMeasurements(r libraryRow) {
 	var broken []string
 	for _, cells := range r.rounds {
 		if why := cells["oxetcd"].broken; why != "" {
@@ -109,7 +111,7 @@ func (v *verdict) inspectMeasurements(r row) {
 }
 
 // compareHarm judges the rounds that were measured on both servers.
-func (v *verdict) compareHarm(r row, h harm) {
+func (v *verdict) compareHarm(r libraryRow, h harm) {
 	var ours, theirs, rounds, worse int
 	for _, cells := range r.rounds {
 		if etcd, ran := cells["etcd"]; ran && etcd.broken == "" {

@@ -52,10 +52,10 @@ func TestHarmOfAnEarlierRoundIsCountedAndItsExcuseIsNamed(t *testing.T) {
 
 func duplicates(count int) cell { return cell{harm: [harms]int{duplicateWrites: count}} }
 
-func judgeRounds(name string, rounds [][2]cell) (row, verdict) {
-	rows, v := judge(func(attempt int) []row {
+func judgeRounds(name string, rounds [][2]cell) (libraryRow, verdict) {
+	rows, v := judge(func(attempt int) []libraryRow {
 		cells := map[string]cell{"oxetcd": rounds[attempt-1][0], "etcd": rounds[attempt-1][1]}
-		return []row{{library: library{name: name}, rounds: []map[string]cell{cells}}}
+		return []libraryRow{{library: library{name: name}, rounds: []map[string]cell{cells}}}
 	})
 	return rows[0], v
 }

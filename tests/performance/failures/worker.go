@@ -95,7 +95,7 @@ type worker struct {
 	watches map[string]*watch
 }
 
-func startWorker(l library, work, logPath string, environment []string) *worker {
+func startWorker(l library, logPath string, environment []string) *worker {
 	w := &worker{library: l, clients: map[string]*client{}, writes: map[string]*write{}, watches: map[string]*watch{}}
 	w.log = step.Must(os.OpenFile(logPath, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|os.O_APPEND, 0o644))
 	w.process = launcher.Command(context.Background(), l.command(step.Must(filepath.Abs(*peers)), filepath.Join(work, "workers"))...)

@@ -1,6 +1,6 @@
 // Tests of the volume's model.
 
-package main
+package fault
 
 import (
 	"testing"
@@ -8,6 +8,7 @@ import (
 )
 
 func TestWritesQueueOnceTheSavedAllowanceIsSpent(t *testing.T) {
+	small := Speed{IOPS: 500, Latency: time.Millisecond}
 	for _, c := range []struct {
 		name                      string
 		speed                     Speed
@@ -25,7 +26,7 @@ func TestWritesQueueOnceTheSavedAllowanceIsSpent(t *testing.T) {
 		for range c.writes {
 			last = meter.admit(now, c.bytes).Sub(now)
 		}
-		if last != c.last || meter.traffic != (Traffic{c.operations, c.writes * c.bytes}) {
+		if last != c.last || meter.traffic.Operations != c.operations || meter.traffic.Bytes != c.writes*c.bytes {
 			t.Errorf("%s: the last write took %v, and the traffic is %+v", c.name, last, meter.traffic)
 		}
 	}

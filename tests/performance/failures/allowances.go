@@ -19,7 +19,7 @@ var comparisonRules = []struct{ name, rule string }{
 type libraryHarm struct {
 	name, library string
 	harm          harm
-	applies       func(row) bool
+	applies       func(libraryRow) bool
 	rule          string
 }
 
@@ -30,7 +30,7 @@ var libraryHarms = []libraryHarm{
 		"Node's `etcd3` resumes a watch from the header of the response that created it, which precedes its backlog."},
 	{"jetcd-skips-backlog", "jetcd", watchesWithGaps, always,
 		"jetcd resumes a watch from the header of the response that created it, which precedes its backlog."},
-	{"jetcd-ends-watch", "jetcd", endedWatches, func(r row) bool { return r.credentials.logsIn || r.fault.kills },
+	{"jetcd-ends-watch", "jetcd", endedWatches, func(r libraryRow) bool { return r.credentials.logsIn || r.failure.kills },
 		"jetcd gives up a watch if a login fails, or if a killed member's socket closes while it writes."},
 	{"go-ends-watch", "go", endedWatches, losesTokens,
 		"The Go client gives up a watch whose token is refused after a member was killed."},
@@ -40,13 +40,13 @@ var libraryHarms = []libraryHarm{
 		"Node's `etcd3` may lose its leases, because it may never complete another call once its token is refused after a member was killed."},
 }
 
-func always(row) bool { return true }
+func always(libraryRow) bool { return true }
 
 // losesTokens reports whether a member is killed, and so forgets the tokens that it knew.
-func losesTokens(r row) bool { return r.credentials.logsIn && r.fault.kills }
+func losesTokens(r libraryRow) bool { return r.credentials.logsIn && r.failure.kills }
 
 // allowance returns the name under which oxetcd may show the harm, or "" if it must show none.
-func (r row) allowance(h harm) string {
+func (r libraryRow) allowance(h harm) string {
 	for _, known := range libraryHarms {
 		if known.library == r.library.name && known.harm == h && known.applies(r) {
 			return known.name

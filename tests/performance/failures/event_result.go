@@ -1,8 +1,9 @@
-// The figures of one round, and of several.
+// The figures of one round with a sudden event, and of several.
 
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -19,7 +20,7 @@ func (s share) percent() float64 { return 100 * float64(s.late) / float64(max(s.
 
 type result struct {
 	// Why the round could not be measured, if so.
-	broken string
+	broken error
 	// The number of failed requests by cause.
 	failures map[string]int
 	// The longest time for which one client completed no write.
@@ -69,8 +70,8 @@ func (r result) failed() (count int) {
 }
 
 func (r result) String() string {
-	if r.broken != "" {
-		return "not measured: " + r.broken
+	if r.broken != nil {
+		return "not measured: " + r.broken.Error()
 	}
 	return fmt.Sprintf("gap %d ms, slowest %d ms, %d of %d late, failures %v",
 		r.gap.Milliseconds(), r.slowest.Milliseconds(), r.overall.late, r.overall.all, r.failures)
@@ -82,9 +83,7 @@ type results []result
 func (rs results) total() result {
 	total := result{failures: map[string]int{}}
 	for _, r := range rs {
-		if r.broken != "" {
-			total.broken = r.broken
-		}
+		total.broken = cmp.Or(total.broken, r.broken)
 		for cause, n := range r.failures {
 			total.failures[cause] += n
 		}

@@ -1,46 +1,22 @@
-// A follower that is cut off, and what the Go client gains when oxetcd sends it elsewhere.
+// What the Go client gains when a member of oxetcd that is cut off sends it elsewhere.
 
 package main
 
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"oxetcd/tests/launcher"
 	"oxetcd/tests/launcher/step"
 )
 
-func cutFollower(tb *testbed, stir func()) {
-	_, followers := tb.roles()
-	victim := followers[0]
-	check := func() {}
-	if tb.redirects {
-		check = prepareRedirects(tb, victim)
-	}
-
-	tb.links.cut(victim)
-	tb.awaitLeaderless(victim)
-	stir()
-	// This outlasts the Go client's 100 attempts.
-	over := time.After(2 * respite)
-	check()
-	<-over
-	tb.links.restore()
-	tb.awaitMetric("etcd_server_has_leader 1", victim)
-}
-
 // prepareRedirects opens watches on the victim. It returns the check to run while that is cut off.
 func prepareRedirects(tb *testbed, victim *launcher.Member) (check func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), recoveryLimit)
-	config := clientv3.Config{Endpoints: []string{victim.ClientURL()}, Logger: zap.NewNop()}
-	if tb.logsIn {
-		config.Username, config.Password = "root", password
-	}
+	config := tb.rootConfig(victim.ClientURL())
 	alone := step.Must(clientv3.New(config))
 	balanced := step.Must(clientv3.New(config))
 	config.MaxUnaryRetries = 3

@@ -91,10 +91,7 @@ func (w *worker) count(written, feed []*mvccpb.KeyValue, healed, listed time.Tim
 		return cell{broken: "no write succeeded after the fault"}
 	}
 	result := cell{writes: len(w.writes), watches: len(w.watches), causes: map[string]int{}}
-	versions := map[string]int64{}
-	for _, kv := range written {
-		versions[string(kv.Key)] = kv.Version
-	}
+	versions := versionsOf(written)
 	for key, write := range w.writes {
 		if write.succeeded && write.answered.Before(listed) {
 			result.succeeded++

@@ -6,15 +6,13 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
-	"oxetcd/tests/launcher"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -40,39 +38,33 @@ func clientName(l library, n int) string { return fmt.Sprint(l.name, "-", n) }
 // crowd is all the workers of a round.
 type crowd []*worker
 
-// round returns a cell for each library, by its name.
-func round(s scenario, server launcher.Server, work, dir, logPrefix string) (cells map[string]cell) {
-	cells = map[string]cell{}
-	defer func() {
-		if cause := recover(); cause != nil {
-			for _, l := range s.libraries {
-				cells[l.name] = cell{broken: fmt.Sprint(cause)}
-			}
-		}
-	}()
-	tb := newTestbed(s, server, dir, logPrefix)
-	defer tb.Close()
-	tb.Found()
-	tb.awaitReadiness(tb.Members...)
+// measure returns a cell for each library, by its name.
+func (s scenario) measure(tb *testbed, name string) map[string]cell {
 	driver, environment := setUp(tb, s)
 	defer driver.Close()
 	var workers crowd
 	for _, l := range s.libraries {
-		w := startWorker(l, work, logPrefix+"-"+l.name+".log", environment)
+		w := startWorker(l, filepath.Join(*logs, name+"-"+l.name+".log"), environment)
 		defer w.close()
 		workers = append(workers, w)
 	}
-	workers.connect(tb.Endpoints(), s.fault.ttl)
+	workers.connect(tb.Endpoints(), s.ttl)
 	// The first calls are slow, and a load that began meanwhile would pile up.
 	workers.each((*worker).put)
 	workers.await("get responses", (*worker).hasAllOutcomes)
 
-	stopLoad := startLoad(driver, workers)
+	stopLoad := startOrders(driver, workers)
 	defer stopLoad()
 	workers.each((*worker).watch)
 	workers.await("write and to see an event", (*worker).isHealthy)
-	s.fault.strike(tb, workers.stir)
+	tb.workers = workers
+	tb.strike(tb)
 
+	// A watch that the last blow has silenced must have an event to miss.
+	step.Await("a last event", func(ctx context.Context) bool {
+		_, err := driver.Put(ctx, fmt.Sprint(feedPrefix, "last-", rand.Int()), "")
+		return err == nil
+	})
 	feed := list(driver, feedPrefix)
 	healed := time.Now()
 	var last int64
@@ -80,11 +72,13 @@ func round(s scenario, server launcher.Server, work, dir, logPrefix string) (cel
 		last = max(last, kv.CreateRevision)
 	}
 	workers.allow(recoveryLimit, func(w *worker) bool {
-		hangs := w.name == "node" && s.credentials.logsIn && !s.fault.cutsLinks
+		hangs := w.name == "node" && s.credentials.logsIn && !s.usesLinks
 		return w.hasRecovered(healed) && w.hasSeen(last) || hangs && time.Since(healed) > hangLimit
 	})
 	stopLoad()
 	workers.allow(outage, (*worker).hasAllOutcomes)
+
+	cells := map[string]cell{}
 	listed := time.Now()
 	written := list(driver, writesPrefix)
 	workers.all(func(w *worker) bool {
@@ -96,7 +90,6 @@ func round(s scenario, server launcher.Server, work, dir, logPrefix string) (cel
 
 // setUp creates the users. It returns the driver's own client, and the workers' environment.
 func setUp(tb *testbed, s scenario) (driver *clientv3.Client, environment []string) {
-	config := clientv3.Config{Endpoints: tb.Endpoints(), TLS: tb.ClientConfig.TLS, Logger: zap.NewNop()}
 	if s.credentials.logsIn {
 		var users []string
 		for _, l := range s.libraries {
@@ -105,7 +98,6 @@ func setUp(tb *testbed, s scenario) (driver *clientv3.Client, environment []stri
 			}
 		}
 		tb.enableAuth(users)
-		config.Username, config.Password = "root", password
 		environment = []string{"PASSWORD=" + password}
 	} else if tb.ClientConfig.TLS != nil {
 		tb.enableAuth(nil)
@@ -113,7 +105,7 @@ func setUp(tb *testbed, s scenario) (driver *clientv3.Client, environment []stri
 	}
 	step.Await("the driver to log in", func(context.Context) bool {
 		var err error
-		driver, err = clientv3.New(config)
+		driver, err = clientv3.New(tb.rootConfig(tb.Endpoints()...))
 		return err == nil
 	})
 	return driver, environment
@@ -140,8 +132,8 @@ func (workers crowd) connect(endpoints []string, ttl time.Duration) {
 	}
 }
 
-// startLoad feeds the watches and orders writes at a fixed rate, whatever has become of earlier ones.
-func startLoad(driver *clientv3.Client, workers crowd) (stop func()) {
+// startOrders feeds the watches and orders writes at a fixed rate, whatever has become of earlier ones.
+func startOrders(driver *clientv3.Client, workers crowd) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	every := func(interval time.Duration, action func(n int)) {
@@ -196,15 +188,4 @@ func (workers crowd) allow(patience time.Duration, condition func(*worker) bool)
 	for limit := time.Now().Add(patience); !workers.all(condition) && time.Now().Before(limit); {
 		time.Sleep(100 * time.Millisecond)
 	}
-}
-
-func list(driver *clientv3.Client, prefix string) (kvs []*mvccpb.KeyValue) {
-	step.Await("the keys under "+prefix, func(ctx context.Context) bool {
-		response, err := driver.Get(ctx, prefix, clientv3.WithPrefix())
-		if err == nil {
-			kvs = response.Kvs
-		}
-		return err == nil
-	})
-	return kvs
 }

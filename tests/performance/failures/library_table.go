@@ -10,7 +10,7 @@ import (
 	"oxetcd/tests/launcher"
 )
 
-func printTable(names []string, rows []row) {
+func printLibraryTable(names []string, rows []libraryRow) {
 	fmt.Printf("Each cell shows the totals of all measured rounds on %s. An asterisk marks harm that the library causes on any server.\n\n", launcher.SideBySide(names))
 	table := launcher.NewTable(os.Stdout, launcher.Left("Credentials", "Fault", "Library"),
 		launcher.Right("Rounds", "Successful writes", "Duplicate writes", "Missed events", "Ended watches", "Lost leases"))
@@ -22,7 +22,7 @@ func printTable(names []string, rows []row) {
 			}
 			return launcher.SideBySide(values)
 		}
-		columns := []string{r.credentials.title, r.fault.title, r.library.title}
+		columns := []string{r.credentials.title, r.failure.title, r.library.title}
 		columns = append(columns, column(func(cell) int { return 1 }), column(func(c cell) int { return c.succeeded }))
 		for h := range harms {
 			text := column(func(c cell) int {
