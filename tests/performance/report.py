@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import network
 import results
 from charts import CHARTS, draw_all
 from results import BadResults
@@ -83,7 +84,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     verbs = parser.add_subparsers(dest="verb", required=True)
     verbs.add_parser("stamp", parents=[servers], help="print the lines that identify the binaries and this machine")
-    measuring = verbs.add_parser("measure", parents=[servers], help="write target/bench/SECTION.md")
+    measuring = verbs.add_parser("measure", parents=[servers], help="write target/bench/SECTION.md, which needs root")
     measuring.add_argument("--only", nargs="+", choices=COMMANDS, default=list(COMMANDS))
     importing = verbs.add_parser("import", help="put outputs into the data file, and draw the charts from it")
     importing.add_argument("outputs", nargs="*", type=Path, metavar="SECTION.md")
@@ -92,6 +93,7 @@ def main() -> None:
     if arguments.verb == "stamp":
         print(results.stamp(arguments.oxetcd, arguments.etcd))
     elif arguments.verb == "measure":
+        network.isolate()
         for name in arguments.only:
             measure(COMMANDS[name], arguments.oxetcd, arguments.etcd, OUTPUTS / f"{name}.md")
     else:

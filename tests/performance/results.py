@@ -3,8 +3,12 @@
 import hashlib
 import os
 import re
+import resource
 import subprocess
+import tempfile
 from pathlib import Path
+
+import network
 
 HEAD = """# Benchmark results
 
@@ -38,8 +42,40 @@ def machine() -> str:
     return f"{len(os.sched_getaffinity(0))} cores, {processor}, {memory:.0f} GiB, Linux {os.uname().release}"
 
 
+def kernel_setting(path: str) -> str:
+    """Returns a file's value, or the one in brackets if it lists several."""
+    if not Path(path).exists():
+        return "unknown"
+    return Path(path).read_text().strip().rpartition("[")[2].partition("]")[0]
+
+
+def file_system(directory: str) -> str:
+    command = ["findmnt", "--noheadings", "--output=FSTYPE,MAJ:MIN,OPTIONS", "--target", directory]
+    kind, number, options = subprocess.check_output(command, text=True).split()[-3:]
+    device = Path("/sys/dev/block", number).resolve().name
+    if kernel_setting(f"/sys/fs/ext4/{device}/journal_task") == "<none>":
+        kind += " without a journal"
+
+    discard = next((option for option in options.split(",") if option.startswith("discard")), "nodiscard")
+    return f"{kind} ({discard})"
+
+
+def settings() -> str:
+    """Describes the settings that affect the results, and in which machines commonly differ."""
+    found = {
+        "TCP": network.CONGESTION_CONTROL,
+        "$TMPDIR on": file_system(tempfile.gettempdir()),
+        "/var/tmp on": file_system("/var/tmp"),
+        "dirty_expire_centisecs": kernel_setting("/proc/sys/vm/dirty_expire_centisecs"),
+        "huge pages": kernel_setting("/sys/kernel/mm/transparent_hugepage/enabled"),
+        "cgroup": "v2" if Path("/sys/fs/cgroup/cgroup.controllers").exists() else "v1",
+        "open files": resource.getrlimit(resource.RLIMIT_NOFILE)[1],
+    }
+    return ", ".join(f"{name} {value}" for name, value in found.items())
+
+
 def stamp(oxetcd: str, etcd: str) -> str:
-    values = (identify(oxetcd), identify(etcd), machine())
+    values = (identify(oxetcd), identify(etcd), f"{machine()}; {settings()}")
     return "\n".join(f"- {field}: {value}" for field, value in zip(STAMP_FIELDS, values))
 
 

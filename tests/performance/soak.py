@@ -4,6 +4,8 @@
 The workload creates more objects than it deletes, so it runs in rounds of one minute that each replace all keys. The
 members keep running, and have the same amount of data after every round. That is when a sample is taken. A sample has
 the largest value among the members, so that it does not depend on which one leads. `soak_verdict.py` judges the samples.
+
+It needs root and ip, for a network of its own.
 """
 
 import argparse
@@ -20,8 +22,10 @@ from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
+import network
 from soak_verdict import GRACE_SECONDS, Sample, judge_file
 
+FIRST_PORT = 22000
 MEMBERS = range(3)
 CLIENT, PEER, METRICS = range(3)
 WORKLOAD = ["kubernetes", "--rate=200", "--duration=60s", "--compact-interval=25s"]
@@ -57,7 +61,7 @@ class Cluster:
     """Members that run until `stack` is closed."""
 
     def __init__(self, stack: ExitStack, args: argparse.Namespace) -> None:
-        self.binary, self.first_port = args.oxetcd, args.port
+        self.binary = args.oxetcd
         self.work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="soak-", dir=args.dir))).resolve()
         self.backup_url = f"file://{self.work}/backup"
         (self.work / "backup").mkdir()
@@ -69,7 +73,7 @@ class Cluster:
         self.started = time.monotonic()
 
     def address(self, member: int, purpose: int) -> str:
-        return f"127.0.0.1:{self.first_port + 3 * member + purpose}"
+        return f"127.0.0.1:{FIRST_PORT + 3 * member + purpose}"
 
     def url(self, member: int, purpose: int) -> str:
         return f"https://{self.address(member, purpose)}"
@@ -163,8 +167,9 @@ def main() -> int:
     parser.add_argument("--out", type=Path, required=True, help="the directory for samples.jsonl and the server logs")
     parser.add_argument("--minutes", type=int, default=60, help="the duration; a pass needs at least 60")
     parser.add_argument("--dir", default="/var/tmp", help="the directory for the members' files and the backup")
-    parser.add_argument("--port", type=int, default=22000, help="the first of nine ports on the loopback interface")
     args = parser.parse_args()
+
+    network.isolate()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     args.out.mkdir(parents=True, exist_ok=True)
     path = args.out / "samples.jsonl"

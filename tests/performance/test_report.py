@@ -4,6 +4,7 @@ import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 from xml.etree import ElementTree
 
 import results
@@ -99,6 +100,14 @@ class Files(unittest.TestCase):
             self.output.write_text(output + PASSED)
             self.assertRaisesRegex(BadResults, message, publish, [self.output], data)
             self.assertEqual(data.read_text(), before)
+
+    def test_results_of_another_congestion_control_are_refused(self) -> None:
+        sections = {}
+        for name in ("cubic", "bbr"):
+            with mock.patch("network.CONGESTION_CONTROL", name):
+                self.measure("echo 12")
+            sections[name] = self.output.read_text()
+        self.assertRaisesRegex(BadResults, 'differ in "Machine"', results.common_stamp, sections)
 
     def test_a_run_that_failed_or_did_not_finish_is_refused(self) -> None:
         for ending in ("", "\nExit code: 1\n"):
