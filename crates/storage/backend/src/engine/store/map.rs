@@ -91,6 +91,11 @@ impl LmdbRead {
         Some(unsafe { std::slice::from_raw_parts(start as *const u8, extent.len()) })
     }
 
+    /// Returns the number of the page in which some bytes of this transaction begin.
+    pub(super) fn page_of(&self, bytes: &[u8]) -> Option<usize> {
+        Some(bytes.as_ptr().addr().checked_sub(self.map.start?)? / self.file.page_bytes)
+    }
+
     fn readable_bytes(&self) -> usize {
         self.file.cache.file_bytes().min(self.map.bytes)
     }

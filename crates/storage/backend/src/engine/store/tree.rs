@@ -44,9 +44,21 @@ impl LmdbRead {
             STATE => names::STATE,
             bucket => &[Bucket::ALL[bucket].name(), SUFFIXES[self.generation]].concat(),
         };
-        let record = self.file.main.get(&self.txn, name.as_bytes()).ok()??.get(..TREE)?;
+        let record = self.record(name)?.get(..TREE)?;
         let depth = Some(u16_at(record, DEPTH)).filter(|depth| *depth <= DEPTH_MAX)?.into();
         Some(Tree { view: self, root: u64_at(record, ROOT), depth, rows: u64_at(record, ROWS) })
+    }
+
+    /// Returns the record of a tree, unless it lies outside of the one leaf that has all records.
+    ///
+    /// LMDB follows the offset of an entry even beyond its page. The same place in a neighbouring
+    /// page often has an outdated record of the same tree, which leads to valid, outdated rows.
+    fn record(&self, name: &str) -> Option<&[u8]> {
+        let find = |name: &str| self.file.main.get(&self.txn, name.as_bytes()).ok().flatten();
+        let record = find(name)?;
+
+        let other = find(if name == names::STATE { Bucket::Key.name() } else { names::STATE });
+        other.is_none_or(|other| self.page_of(other) == self.page_of(record)).then_some(record)
     }
 }
 

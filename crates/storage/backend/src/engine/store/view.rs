@@ -117,8 +117,9 @@ impl LmdbRead {
         let rows = self.file.databases(self.generation).nth(database).expect("a valid position");
         let row = rows.get(&self.txn, key);
         let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
-        // An absent row has no checksum, so the pages that lead to its place are verified.
-        if row.is_none() {
+        // An absent row has no checksum, and an outdated one has a valid checksum, so the pages
+        // that lead to their place are verified. Revisions never change, and cannot be outdated.
+        if row.is_none() || !bucket.is_append_only() {
             self.cursor(database, bucket, key)?;
             self.check_generation(bucket)?;
         }

@@ -8,7 +8,10 @@ use super::{
 };
 use crate::{
     Defragmented,
-    engine::layout::{ENTRIES_START, HEADER, OFFSETS_END, u16_at},
+    engine::{
+        layout::{ENTRIES_START, ENTRY, HEADER, OFFSETS_END, u16_at},
+        page_size,
+    },
     scrub::{self, Position},
 };
 
@@ -72,6 +75,38 @@ fn a_row_that_vanishes_from_any_leaf_fails_snapshots_scrubs_and_defragmentations
         };
         assert!(read.is_err_and(|it| it.is_corruption()), "{case}");
         file.write_all_at(&intact[at..][..PAGE], at as u64).unwrap();
+    }
+}
+
+#[test]
+fn an_offset_that_leads_into_an_outdated_copy_of_its_page_fails_reads() {
+    // The first leaf has the records of all trees.
+    for (tree, key) in [("", "meta"), ("meta", "row")] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(DATA_NAME);
+        page_size::create(&path, PAGE).unwrap();
+        let backend = LmdbBackend::open(dir.path(), options()).unwrap();
+        let [old, new] = [b"old", b"new"].map(|value| {
+            backend.commit(&[put(Bucket::Meta, b"row", value)]).unwrap();
+            fs::read(&path).unwrap()
+        });
+
+        let leaf = |file| Places::of(file).leaves.iter().rfind(|it| it.0 == tree).unwrap().1;
+        let page = &new[leaf(&new)..][..PAGE];
+        let has_key =
+            |at: &usize| page[usize::from(u16_at(page, *at)) + ENTRY..].starts_with(key.as_bytes());
+        let at = (HEADER..).step_by(2).find(has_key).unwrap();
+        let beyond = u16_at(page, at) + u16::try_from(new.len() - leaf(&new)).unwrap();
+
+        let file = File::options().write(true).open(&path).unwrap();
+        file.write_all_at(&old[leaf(&old)..][..PAGE], new.len() as u64).unwrap();
+        file.write_all_at(&beyond.to_le_bytes(), (leaf(&new) + at) as u64).unwrap();
+
+        let tx = backend.read().unwrap();
+        let found = tx.get(Bucket::Meta, b"row");
+        assert!(found.as_ref().is_err_and(|it| it.is_corruption()), "{key}: {found:?}");
+        let scanned = tx.scan(Bucket::Meta, b"", &mut |_, _| ControlFlow::Continue(()));
+        assert!(scanned.is_err_and(|it| it.is_corruption()), "{key}");
     }
 }
 

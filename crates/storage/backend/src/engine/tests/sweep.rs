@@ -198,8 +198,7 @@ fn run_child(test: &str, dir: &Path, first: usize) -> Vec<String> {
 
     let printed = stdout.lines().filter_map(|line| line.strip_prefix(OUTCOME));
     let mut outcomes = Vec::from_iter(printed.map(str::to_owned));
-    // Only a debug build has LMDB's assertions.
-    if stderr.contains("; rebuild it") || cfg!(debug_assertions) && stderr.contains("mdb.c:") {
+    if stderr.contains("; rebuild it") {
         outcomes.push("exit with a message".to_owned());
     } else if !output.status.success() {
         outcomes.push(format!("FAULT: {}: {stderr}", output.status));
