@@ -16,7 +16,11 @@ use member_core::{
 };
 use tokio::sync::oneshot;
 
-use super::{COMMIT_BYTES, DefragRequest, demand::Demand, keeper, quota};
+use super::{
+    COMMIT_BYTES, DefragRequest,
+    demand::{Demand, Estimate},
+    keeper, quota,
+};
 use crate::{
     common::Failure,
     disk::{
@@ -69,22 +73,26 @@ pub fn is_requested(handle: &StoreHandle) -> bool {
 /// not fit, or if the backend would soon take those bytes again.
 pub fn gain(handle: &StoreHandle) -> u64 {
     let (allocated, in_use) = handle.status.progress.db_size();
-    let copy = handle.disks.copy_bytes.load(Ordering::Relaxed).min(in_use);
+    let copy = prepared_copy(handle).map_or(in_use, |copy| copy.min(in_use));
     let demand = demand(handle, copy, REQUESTED_SPARE_BYTES);
     let gain = allocated.saturating_sub(copy);
     if demand.free >= demand.total() && gain >= 2 * COMMIT_BYTES { gain } else { 0 }
 }
 
-/// Keeps an estimate ready for [`gain`], which must not wait for the disk. `basis` is the logical
-/// size at the last estimate.
-async fn prepare_gain(handle: &StoreHandle, basis: &mut Option<u64>) {
+/// Returns the size of the copy that [`prepare_gain`] has estimated, unless that is out of date.
+fn prepared_copy(handle: &StoreHandle) -> Option<u64> {
     let logical = handle.disks.size.lock().logical;
+    handle.disks.copy_estimate.lock().and_then(|estimate| estimate.copy_at(logical))
+}
+
+/// Keeps an estimate ready for [`gain`], which must not wait for the disk.
+async fn prepare_gain(handle: &StoreHandle) {
     if handle.disks.store_free.load(Ordering::Relaxed) >= LOW_BYTES {
-        *basis = None;
-        handle.disks.copy_bytes.store(u64::MAX, Ordering::Relaxed);
-    } else if basis.is_none_or(|basis| basis.abs_diff(logical) > basis / 32) {
-        *basis = Some(logical);
-        handle.disks.copy_bytes.store(estimate(handle).await.bytes, Ordering::Relaxed);
+        *handle.disks.copy_estimate.lock() = None;
+    } else if prepared_copy(handle).is_none() {
+        let logical = handle.disks.size.lock().logical;
+        let copy = estimate(handle).await.bytes;
+        *handle.disks.copy_estimate.lock() = Some(Estimate { logical, copy });
     }
 }
 
@@ -138,9 +146,8 @@ pub async fn run(handle: StoreHandle, config: Config) {
         defragment(&handle, Reason::Start, &mut trigger).await;
     }
 
-    let mut basis = None;
     while !handle.status.progress.stopping() {
-        prepare_gain(&handle, &mut basis).await;
+        prepare_gain(&handle).await;
         if is_requested(&handle) {
             defragment(&handle, Reason::Request, &mut trigger).await;
         } else if let Some(cause) = find_cause(&handle, &mut trigger).await {

@@ -93,8 +93,8 @@ pub struct Disks {
     size: Mutex<backend::Size>,
     /// Its page size, which every write needs.
     page_bytes: AtomicUsize,
-    /// The estimated size of its copy while the disk is low on space, and otherwise the maximum.
-    copy_bytes: AtomicU64,
+    /// The estimated size of its copy while the disk is low on space.
+    copy_estimate: Mutex<Option<demand::Estimate>>,
     /// The number of threads that are in [`super::commit::hurrying`].
     pub(super) hurrying: AtomicUsize,
     pub(crate) log_pulse: Pulse,
@@ -121,7 +121,7 @@ impl Disks {
             checked_bytes: AtomicU64::new(0),
             size: Mutex::default(),
             page_bytes: AtomicUsize::new(0),
-            copy_bytes: AtomicU64::new(u64::MAX),
+            copy_estimate: Mutex::new(None),
             hurrying: AtomicUsize::new(0),
             log_pulse: Pulse::default(),
             store_pulse: Pulse::default(),
