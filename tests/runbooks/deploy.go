@@ -14,7 +14,7 @@ import (
 	"oxetcd/tests/launcher/step"
 )
 
-// nameLag is how long a name that resolves late still leads to the previous pod.
+// nameLag is how long a name that resolves late still leads to the previous pod, once it has misled a member.
 const nameLag = 15 * time.Second
 
 // What becomes of the --initial-* flags once a member has data. By default, they stay.
@@ -80,16 +80,19 @@ func (s *site) launch(h *host, m manifest, resolves string) {
 	switch resolves {
 	case "ready":
 		s.zone.withdraw(name)
+		s.zone.answers.Delete(name)
+		h.start(s.commandLine(h, m))
+		h.awaitService()
+		s.proveDelayedName(h, patience)
+		s.zone.publish(name, h.address, 0)
 	case "late":
+		s.zone.answers.Delete(name)
+		h.start(s.commandLine(h, m))
+		s.proveDelayedName(h, patience)
 		s.zone.publish(name, h.address, nameLag)
 	default:
 		s.zone.publish(name, h.address, 0)
-	}
-
-	h.start(s.commandLine(h, m))
-	if resolves == "ready" {
-		h.awaitService()
-		s.zone.publish(name, h.address, 0)
+		h.start(s.commandLine(h, m))
 	}
 }
 

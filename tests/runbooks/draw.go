@@ -82,6 +82,13 @@ func draw(seed uint64) sequence {
 	return step.Must(parse(fmt.Sprint("seed-", seed), strings.Join(p.actions, ";")))
 }
 
+func drawMany(first, count uint64) (sequences []sequence) {
+	for n := range count {
+		sequences = append(sequences, draw(first+n))
+	}
+	return sequences
+}
+
 func oneOf[T any](source interface{ IntN(int) int }, choices ...T) T {
 	return choices[source.IntN(len(choices))]
 }

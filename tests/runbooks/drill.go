@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -14,9 +15,8 @@ type drill struct {
 	*site
 	incident
 	drillRecord
-	ca    launcher.CA
-	links *launcher.Links
-	load  load
+	ca   launcher.CA
+	load load
 	// The hosts that the operator intends to be the cluster.
 	intended string
 	// The flags that each host should have, and those of its last start.
@@ -24,25 +24,24 @@ type drill struct {
 	// cause is nil if nothing is wrong, or if it has been undone.
 	cause    *cause
 	isUndone bool
-}
 
-// A cause is what has really gone wrong.
-type cause struct {
-	// named is a regular expression for the texts that identify it.
-	named string
-	undo  func()
+	injector *fault.Injector
+	links    *fault.Links
+	disks    map[*host]*fault.Disk
+	injected map[*host]*fault.Fault
 }
 
 func runDrill(s *site, i incident, o drillOptions) drillRecord {
 	d := &drill{site: s, incident: i, intended: founders, correct: map[*host]settings{}, given: map[*host]settings{}}
+	d.IsControl = i.kind == nothing
+	d.MustHarm = i.mustHarm()
 	d.journal.Print(i)
+
 	err := step.Try(func() {
-		d.prepare()
-		i.procedure.do(d)
-		d.checkSignals(o)
-		d.followAdvice()
-		d.Lost = d.load.missing(d.all(d.intended))
-		d.Unlisted = d.unlistedErrors(o.errors)
+		fault.Scope(func(in *fault.Injector) {
+			d.injector = in
+			d.run(o)
+		})
 	})
 	if err != nil {
 		d.Stuck = err.Error()
@@ -51,23 +50,42 @@ func runDrill(s *site, i incident, o drillOptions) drillRecord {
 	return d.drillRecord
 }
 
+func (d *drill) run(o drillOptions) {
+	d.prepare()
+	d.procedure.do(d)
+	if !d.IsControl && d.fault.inject == nil {
+		d.prove(d.mistakeEvidence)
+	}
+
+	d.checkSignals(o)
+	if !d.IsControl && !d.MustHarm && d.Failing == nil {
+		d.allow(harmlessIncident)
+	}
+
+	d.followAdvice()
+	d.Lost = d.load.missing(d.all(d.intended))
+	d.Unlisted = d.unlistedErrors(o.errors)
+}
+
 // checkSignals records what the client, the doctor and the alerts say about the same period.
 func (d *drill) checkSignals(o drillOptions) {
-	d.IsControl = d.kind == nothing
 	d.load.start(d.all(d.intended))
 	if d.cause == nil {
 		step.Require(d.awaitSuccess(patience), "the correct procedure has not led to a working cluster")
-	} else if d.awaitSuccess(pause) {
+	} else if !d.MustHarm && d.awaitSuccess(pause) {
 		d.journal.Print("the mistake does not harm the client")
 		return
 	}
-	if d.fault != nil {
-		d.journal.Print("the fault begins")
-		d.cause = d.fault(d)
+	if d.fault.inject != nil {
+		d.beginFaults()
 	}
 
 	members := d.all(d.listedHosts())
 	series := recordMetrics(d.all(d.intended), o.rules)
+	if d.fault.inject != nil {
+		d.prove(d.faultEvidence)
+	}
+
 	asked := time.Now()
 	exitCode, _ := d.doctor()
 	time.Sleep(requestTimeout)

@@ -38,9 +38,9 @@ type incident struct {
 	// The step that is left out, or that gets a wrong URL.
 	skipped, mistyped string
 
-	fault       func(*drill) *cause
-	leader      string
-	delaysSyncs bool
+	// The fault is zero for other incidents.
+	fault  drillFault
+	leader string
 }
 
 func (i incident) String() string {
@@ -52,6 +52,16 @@ func (i incident) String() string {
 		endpoints = "endpoint " + i.endpoint
 	}
 	return fmt.Sprintf("seed %d (%s, %s, %s): %s, %s", i.seed, transport, i.login, endpoints, i.procedure.name, i.description)
+}
+
+// mustHarm returns whether some member cannot accept puts, so that the doctor and the alerts are
+// sure to be judged.
+func (i incident) mustHarm() bool {
+	stallsAll := i.fault.delaysSyncs && i.victims == founders
+	slowsLeader := i.fault.name == slowLink && i.victims == i.leader
+	joinsAsFounder := i.procedure.name == "grow" && i.flag == "initial-cluster-state"
+	trustsNoPeer := i.certificate == "peer" && i.victims == founders && i.flaw.name == withoutAddresses
+	return i.fault.harms || i.skipped == startStep || stallsAll || slowsLeader || joinsAsFounder || trustsNoPeer
 }
 
 func drawIncident(seed uint64) incident {
@@ -86,6 +96,19 @@ func drawIncident(seed uint64) incident {
 	}
 	i.description += " on " + i.victims
 	return i
+}
+
+// searchedSeeds limits the search for an incident.
+const searchedSeeds = 50_000
+
+// findIncident returns the first seed, from the given one on, whose printed incident contains the text.
+func findIncident(first uint64, text string) (uint64, error) {
+	for n := range uint64(searchedSeeds) {
+		if strings.Contains(drawIncident(first+n).String(), text) {
+			return first + n, nil
+		}
+	}
+	return 0, fmt.Errorf("none of %d seeds draws an incident with %q: see -list for their texts", searchedSeeds, text)
 }
 
 func (i *incident) drawFlag(r *rand.Rand) {
@@ -124,7 +147,7 @@ func (i *incident) drawStep(r *rand.Rand) {
 func (i *incident) drawFault(r *rand.Rand) {
 	f := oneOf(r, faults[i.kind]...)
 	i.procedure = procedure{name: "serve", do: (*drill).serve}
-	i.fault, i.delaysSyncs = f.inject, f.delaysSyncs
+	i.fault = f
 	i.victims, i.leader = oneOf(r, f.victims...), oneOf(r, "b", "c")
 	if i.endpoint != "" {
 		i.endpoint = oneOf(r, each(founders)...)

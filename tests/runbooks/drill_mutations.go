@@ -33,13 +33,15 @@ type operator struct {
 	apply       func(own, neighbours string) string
 }
 
+const otherScheme = "with the other scheme"
+
 var operators = []operator{
 	{"dropped", ".", func(_, _ string) string { return "" }},
 	{"misspelt", "name|dir|token|file", func(own, _ string) string { return own + "x" }},
 	{"of another member", "name|urls|(cert|key)-file", func(_, neighbours string) string { return neighbours }},
 	{"with a wrong port", "urls|cluster$", func(own, _ string) string { return wrongPort(own) }},
 	{"with a wrong address", "urls|cluster$", swap("127.0.0.1", "127.0.0.9")},
-	{"with the other scheme", "urls|cluster$", swap("http:", "https:")},
+	{otherScheme, "urls|cluster$", swap("http:", "https:")},
 	{"with the other value", "state", swap("new", "existing")},
 	{"of another CA", "ca-file", swap("/ca.crt", "/other-ca.crt")},
 	{"without its first entry", "cluster$", func(own, _ string) string { return own[strings.Index(own, ",")+1:] }},
@@ -52,25 +54,6 @@ func swap(one, other string) func(_, _ string) string {
 // wrongPort changes the first port to one that launcher.NewPort does not reach in a drill.
 func wrongPort(urls string) string { return strings.Replace(urls, ":10", ":19", 1) }
 
-// symptoms identify a wrong flag as well as its name does.
-var symptoms = map[string]string{
-	"name":                 "couldn't find local name",
-	"data-dir":             "data directory of this member was lost",
-	"initial-cluster":      "member count is unequal|no match found for existing member",
-	"listen-peer-urls":     "bind: ",
-	"listen-client-urls":   "bind: |requires TLS|does not use TLS",
-	"cert-file":            keyPairErrors,
-	"key-file":             keyPairErrors,
-	"peer-cert-file":       keyPairErrors,
-	"peer-key-file":        keyPairErrors,
-	"peer-trusted-ca-file": trustErrors,
-}
-
-const (
-	keyPairErrors = "private key does not match|KeyFile and CertFile must both be present"
-	trustErrors   = "unknown (certificate )?authority|UnknownCA|not trust"
-)
-
 // mutate returns the flags that a host really gets, and a pattern for texts that name the mistake.
 func (d *drill) mutate(h *host, correct settings) (mutated settings, named string) {
 	neighbour := d.host("a")
@@ -81,9 +64,6 @@ func (d *drill) mutate(h *host, correct settings) (mutated settings, named strin
 	mutated[d.flag] = d.operator.apply(correct[d.flag], d.correct[neighbour][d.flag])
 
 	named = "--" + d.flag + "($|[^-a-z])"
-	if symptom, found := symptoms[d.flag]; found {
-		named += "|" + symptom
-	}
 	if d.operator.name == "misspelt" {
 		named += `|\.(crt|key)x`
 	}
@@ -96,11 +76,15 @@ type flaw struct {
 	apply       func(*x509.Certificate)
 }
 
+const trustErrors = "unknown (certificate )?authority|UnknownCA|not trust"
+
+const withoutAddresses = "without IP addresses"
+
 var flaws = []flaw{
 	{name: "of another CA", named: trustErrors},
 	{"expired", "[eE]xpired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }},
 	{"not valid yet", "not yet valid|not valid yet", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) }},
-	{"without IP addresses", "IP SANs", func(c *x509.Certificate) { c.IPAddresses = nil }},
+	{withoutAddresses, "IP SANs", func(c *x509.Certificate) { c.IPAddresses = nil }},
 	{"for another address", "is valid for", func(c *x509.Certificate) { c.IPAddresses[0] = []byte{127, 0, 0, 9} }},
 	{"only for servers", "key usage", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} }},
 	{"only for clients", "key usage", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} }},

@@ -71,14 +71,10 @@ func (d *drill) doctor() (exitCode int, findings []finding) {
 
 func (d *drill) hasQuorum() bool { return len(d.serving()) > len(d.listedHosts())/2 }
 
-// cannotLogIn returns whether the doctor can examine no member, because a password needs a quorum.
-func (d *drill) cannotLogIn() bool { return d.login == "password" && !d.hasQuorum() }
-
 // followAdvice applies one remedy at a time, until the doctor and the client are both content.
 func (d *drill) followAdvice() {
-	// The doctor cannot know a server that was never added, so its own log has to explain it.
-	if d.skipped == addStep && d.logNamesCause() {
-		d.undo("log")
+	if needed, found := d.logNamesCause(); found && d.skipped == addStep {
+		d.undo("log", append(needed, unknownServer))
 		d.bootAll()
 		d.awaitSuccess(settling)
 	}
@@ -103,9 +99,13 @@ func (d *drill) followAdvice() {
 
 // follow takes the steps of a remedy that apply, and returns whether they have changed anything.
 func (d *drill) follow(f finding) (hasActed bool) {
-	isRelevant := d.victims == founders || d.cannotLogIn() && strings.Contains(f.Remedy, "the members'") ||
-		slices.ContainsFunc(d.mentioned(f.Problem+f.Remedy), d.isVictim)
-	names := func(text string) bool { return isRelevant && d.cause != nil && matches(d.cause.named, text) }
+	forVictim, isRelevant := d.namesVictim(f)
+	undoIf := func(forCause []allowance, isNamed bool) bool {
+		if isRelevant && isNamed {
+			d.undo(f.Code, slices.Concat(forVictim, forCause))
+		}
+		return isRelevant && isNamed
+	}
 	subjects := d.subjects(f)
 
 	for _, i := range f.instructions() {
@@ -117,9 +117,8 @@ func (d *drill) follow(f finding) (hasActed bool) {
 			d.Ran, hasActed = append(d.Ran, f.Code), true
 		}
 
-		isInLog := isRelevant && matches(readsLog, i.prose()) && d.logNamesCause()
-		if isInLog || names(fmt.Sprint(i.conditions, " ", i.prose())) {
-			d.undo(f.Code)
+		isInLog := matches(readsLog, i.prose()) && undoIf(d.logNamesCause())
+		if isInLog || undoIf(d.namesCause(fmt.Sprint(i.conditions, " ", i.prose()))) {
 			hasActed = true
 		}
 		if isInLog || applies && strings.Contains(i.text, "skip the rest") {
@@ -127,17 +126,15 @@ func (d *drill) follow(f finding) (hasActed bool) {
 		}
 	}
 
-	if !hasActed && names(f.Problem) {
-		d.undo(f.Code)
-		hasActed = true
-	}
+	hasActed = hasActed || undoIf(d.namesCause(f.Problem))
 	if hasActed {
 		d.bootAll()
 	}
 	return hasActed
 }
 
-func (d *drill) undo(code string) {
+func (d *drill) undo(code string, needed []allowance) {
+	d.allow(needed...)
 	d.journal.Print("the cause is undone, as named by ", code)
 	undo := d.cause.undo
 	d.cause, d.isUndone, d.Named = nil, true, append(d.Named, code)
@@ -235,10 +232,14 @@ func (d *drill) runAsAdvised(command string, subjects []*host) bool {
 	}
 	output, exitCode := d.shell(d.dir, command)
 	if matches("etcdctl (doctor|member list|endpoint|du|get)", command) {
+		if exitCode != 0 {
+			d.allow(failedInspection)
+		}
 		return false
 	}
 	// The manual says to repeat a membership change that is refused within five seconds of a reconnection.
 	for deadline := time.Now().Add(settling); strings.Contains(output, "unhealthy cluster") && time.Now().Before(deadline); {
+		d.allow(repeatedChange)
 		time.Sleep(restartInterval)
 		output, exitCode = d.shell(d.dir, command)
 	}
@@ -265,18 +266,4 @@ func (d *drill) subjects(f finding) []*host {
 		return hosts
 	}
 	return d.all(d.victims)
-}
-
-// logNamesCause reads the errors of the victims that have exited. The doctor must quote
-// those of the others, if it can log in.
-func (d *drill) logNamesCause() bool {
-	return d.cause != nil && slices.ContainsFunc(d.all(d.victims), func(h *host) bool {
-		if h.exits.Load() == 0 && !d.cannotLogIn() {
-			return false
-		}
-		lines := strings.Split(string(step.Must(os.ReadFile(h.member.Log))), "\n")
-		// A record of the level "info" repeats the whole command line.
-		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(line, `"level":"info"`) })
-		return matches(d.cause.named, strings.Join(lines, "\n"))
-	})
 }

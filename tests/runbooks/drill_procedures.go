@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -52,19 +53,21 @@ func (d *drill) prepare() {
 	launcher.NewCA(d.path("other-ca"))
 	client := d.ca.Issue(d.path("client"), d.ca.Template("root"))
 
+	d.disks = map[*host]*fault.Disk{}
 	for _, h := range d.all(founders + newcomer) {
 		h.member.Name = "infra-" + h.member.Name
 		h.member.Data = filepath.Join(h.member.Data, "data")
 		h.member.CustomPeerURL = ""
 		h.member.Launch = func(command *exec.Cmd) error {
 			command.Dir = diskOf(h)
+			h.trace.arguments = command.Args
 			return command.Start()
 		}
 		h.access.DialTimeout = requestTimeout
 		if d.hasTLS {
 			h.member.Scheme, h.access.TLS = "https", client
 		}
-		mountDisk(diskOf(h), d.delaysSyncs && d.isVictim(h))
+		d.disks[h] = d.mountDisk(h)
 	}
 	d.configure(founders, "new", "first")
 }
@@ -83,7 +86,7 @@ func (d *drill) configure(hosts, state, token string) {
 			"listen-peer-urls": m.PeerURL(), "initial-advertise-peer-urls": m.PeerURL(),
 			"initial-cluster": strings.Join(entries, ","), "initial-cluster-state": state, "initial-cluster-token": token}
 		// Heartbeats are most of a drill's CPU time. Only the detection of faults depends on them.
-		if d.fault == nil {
+		if d.fault.inject == nil {
 			s["heartbeat-interval"], s["election-timeout"] = "300", "1500"
 		}
 		if d.hasTLS {
@@ -103,13 +106,12 @@ func (d *drill) errs(h *host) bool { return d.isVictim(h) && !d.isUndone }
 
 func (d *drill) skips(name string, h *host) bool { return d.skipped == name && d.errs(h) }
 
-func (d *drill) shutDown(hosts ...*host) {
-	step.Parallel(len(hosts), len(hosts), func(n int) { hosts[n].halt((*launcher.Process).Stop) })
-}
+func (d *drill) shutDown(hosts ...*host) { haltTogether(hosts, (*launcher.Process).Stop) }
 
 func (d *drill) startWith(h *host, flags settings) {
 	d.journal.Print("etcd ", flags.arguments())
 	d.given[h] = flags
+	h.trace.hadData = h.hasData()
 	h.start(commandLine{exact: flags.arguments()})
 }
 
@@ -142,7 +144,7 @@ func (d *drill) bootAll() {
 // serve founds the cluster without a mistake.
 func (d *drill) serve() {
 	if d.kind == "link" {
-		d.links = launcher.NewLinks(&d.host("a").member, &d.host("b").member, &d.host("c").member)
+		d.links = d.injector.Links(&d.host("a").member, &d.host("b").member, &d.host("c").member)
 	}
 	for _, h := range d.all(founders) {
 		d.certify(h, false)
@@ -237,9 +239,13 @@ func (d *drill) announce(name string, h *host, tell func(url string)) {
 		d.cause = &cause{name, func() { tell(url) }}
 	case d.mistyped == name && d.errs(h):
 		tell(wrongPort(url))
-		d.cause = &cause{updateStep + "|URLs are wrong", func() { tell(url) }}
+		d.cause = &cause{updateStep, func() { tell(url) }}
 	default:
 		tell(url)
+	}
+
+	for _, m := range d.host("a").members() {
+		h.trace.listedURLs = append(h.trace.listedURLs, m.PeerURLs...)
 	}
 }
 
@@ -266,7 +272,7 @@ func (d *drill) move() {
 		from.copyTo(to.member.Data)
 	}
 	if d.skips(copyStep, to) {
-		d.cause = &cause{"--data-dir|" + symptoms["data-dir"], copyData}
+		d.cause = &cause{"--data-dir", copyData}
 	} else {
 		copyData()
 	}
@@ -294,7 +300,7 @@ func (d *drill) changePorts() {
 	d.bootAll()
 	if d.victims == founders && d.skipped != "" {
 		// Without a quorum, the update cannot be made up for.
-		d.cause = &cause{"former|previous|--listen-peer-urls and peer TLS flags that belong", func() {
+		d.cause = &cause{"former peer URLs|--listen-peer-urls and peer TLS flags that belong", func() {
 			d.shutDown(d.all(founders)...)
 			d.correct = former
 		}}
@@ -341,6 +347,11 @@ func (d *drill) restoreHost(h *host) {
 	}
 	output, code := d.shell(diskOf(h), "etcdutl snapshot restore "+d.path("snapshot.db")+" "+strings.Join(flags.arguments(), " "))
 	step.Require(code == 0 || isMistaken, "a correct restore failed: %s", output)
+	if h.trace.restoreArguments == nil {
+		h.trace.restoreArguments = flags.arguments()
+		h.trace.wasRestoreRefused = code != 0
+	}
+
 	// An operator whose restore fails on every host does not start an empty cluster.
 	if code != 0 && d.victims == founders {
 		d.cause, d.isUndone = nil, true

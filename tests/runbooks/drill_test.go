@@ -4,6 +4,8 @@ package main
 
 import (
 	"reflect"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -24,9 +26,13 @@ func TestEachViolationFailsADrill(t *testing.T) {
 		"false alert":         {drillRecord{IsControl: true, Alerts: some}, 1},
 		"unsafe advice":       {drillRecord{Unsafe: "stop all members"}, 1},
 		"advice without cure": {drillRecord{Stuck: "not healthy"}, 1},
+		"missing harm":        {drillRecord{MustHarm: true}, 1},
 		"lost write":          {drillRecord{Lost: 1}, 1},
 		"unlisted error":      {drillRecord{Unlisted: some}, 1},
 	} {
+		if !c.record.IsControl {
+			c.record.Evidence = some
+		}
 		if failures := c.record.failures(); len(failures) != c.failures {
 			t.Errorf("%s: got %q", name, failures)
 		}
@@ -88,16 +94,44 @@ func TestOnlyAFindingAboutTheVictimAndTheCauseUndoesIt(t *testing.T) {
 		{Problem: "infra-c is down", Remedy: "read its server log"}:                                false,
 		{Problem: "infra-c is down", Remedy: "if it is permanently lost, check --initial-cluster"}: false,
 	} {
-		d := &drill{site: newSite(product{}, nil, t.TempDir(), t.TempDir()), intended: founders,
-			incident: incident{victims: "c", flag: "initial-cluster", operator: operators[0]}, cause: &cause{undo: func() {}}}
-		for _, h := range d.all(founders) {
-			h.member.Name, h.endSupervision = "infra-"+h.member.Name, func() {}
-		}
+		d := imitatedDrill(t, incident{victims: "c", flag: "initial-cluster", operator: operators[0]})
+		d.cause = &cause{undo: func() {}}
 		_, d.cause.named = d.mutate(d.host("c"), settings{})
 
 		if d.follow(f); d.isUndone != want {
 			t.Errorf("%q: got %v", f, d.isUndone)
 		}
+	}
+}
+
+func TestAHintCountsOnlyForItsIncidentAndIsRecorded(t *testing.T) {
+	stall := faults["disk"][1]
+	for _, c := range []struct {
+		login, remedy string
+		undoes        bool
+		allowed       []allowance
+	}{
+		{"password", "the member resumes when the disk does", true, nil},
+		{"password", "check the members' disks", true, []allowance{"login-waits-for-disk"}},
+		{"no auth", "check the members' disks", false, nil},
+		{"no auth", "check the network", false, nil},
+	} {
+		d := imitatedDrill(t, incident{kind: "disk", victims: founders, login: c.login, fault: stall})
+		d.cause = &cause{stall.named, func() {}}
+
+		if d.follow(finding{Remedy: c.remedy}); d.isUndone != c.undoes || !slices.Equal(d.Allowed, c.allowed) {
+			t.Errorf("%+v: got %v under %v", c, d.isUndone, d.Allowed)
+		}
+	}
+}
+
+func TestAnIncidentIsFoundByItsText(t *testing.T) {
+	seed, err := findIncident(1000, "c leads, a slow link")
+	if i := drawIncident(seed); err != nil || seed < 1000 || i.leader != "c" || i.fault.name != "a slow link" {
+		t.Errorf("got %s: %v", i, err)
+	}
+	if _, err := findIncident(0, "a flood"); err == nil || !strings.Contains(err.Error(), `draws an incident with "a flood"`) {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -23,6 +23,10 @@ type drillRecord struct {
 	Kind string
 	// Whether nothing was wrong.
 	IsControl bool
+	// How the incident struck each victim. It is nil unless it struck all.
+	Evidence []string
+	// Whether the incident is one that makes puts fail.
+	MustHarm bool
 	// The members through which most puts failed, both before and after the doctor's first run.
 	Failing []string
 	// Whether those were all members.
@@ -40,6 +44,14 @@ type drillRecord struct {
 	Lost int
 	// The errors that the reference of errors lacks.
 	Unlisted []string
+	Allowed  []allowance
+}
+
+// allow counts an allowance once in a drill.
+func (r *drillRecord) allow(needed ...allowance) {
+	r.Allowed = append(r.Allowed, needed...)
+	slices.Sort(r.Allowed)
+	r.Allowed = slices.Compact(r.Allowed)
 }
 
 func (r drillRecord) failures() (failures []string) {
@@ -47,6 +59,8 @@ func (r drillRecord) failures() (failures []string) {
 		fails bool
 		text  string
 	}{
+		{!r.IsControl && r.Evidence == nil, "nothing proves that the incident struck"},
+		{r.MustHarm && r.Failing == nil, "puts were expected to fail, but were not seen to"},
 		{r.Failing != nil && r.DoctorExit == 0, fmt.Sprintf("puts failed through %v, but the doctor exited with 0", r.Failing)},
 		{r.Failing != nil && r.Alerts == nil, fmt.Sprintf("puts failed through %v, but no alert fired", r.Failing)},
 		{r.IsOutage && !strings.Contains(fmt.Sprint(r.Alerts), "(critical)"), "puts failed everywhere, but no critical alert fired"},
@@ -68,13 +82,15 @@ func (r drillRecord) String() string {
 	if failures := r.failures(); failures != nil {
 		return "FAILED: " + strings.Join(failures, "; ")
 	}
-	return fmt.Sprintf("ok (failing %v, ran %v, named by %v)", r.Failing, r.Ran, r.Named)
+	return fmt.Sprintf("ok (failing %v, ran %v, named by %v, allowed %v)", r.Failing, r.Ran, r.Named, r.Allowed)
 }
 
 func printDrills(records []drillRecord) {
 	drills, broken, failed := map[string]int{}, map[string]int{}, map[string]int{}
 	var ran, named, alerts []string
+	var allowed []allowance
 	for _, r := range records {
+		allowed = append(allowed, r.Allowed...)
 		drills[r.Kind]++
 		broken[r.Kind] += min(len(r.Failing), 1)
 		failed[r.Kind] += min(len(r.failures()), 1)
@@ -87,6 +103,8 @@ func printDrills(records []drillRecord) {
 	for _, kind := range slices.Sorted(maps.Keys(drills)) {
 		table.Row(kind, fmt.Sprint(drills[kind]), fmt.Sprint(broken[kind]), fmt.Sprint(failed[kind]))
 	}
+	fmt.Println()
+	printAllowances(os.Stdout, drillAllowances(), allowed)
 	fmt.Printf("\n- Findings whose steps were run: %s\n- Findings that led to the cause: %s\n- Alerts that fired: %s\n\n",
 		distinct(ran), distinct(named), distinct(alerts))
 }

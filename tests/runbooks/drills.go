@@ -1,9 +1,9 @@
 // A drill causes an incident, checks that the doctor and the alerts report it, and follows the advice.
 //
 //	runbooks drills -oxetcd PATH -promtool PATH -rules PATH [-seed 0] [-seeds 200] [-only SEEDS]
-//		[-parallel 8] [-logs DIR] [-list]
+//		[-incident TEXT]... [-parallel 8] [-logs DIR] [-list]
 //
-// It needs root, ip, nft, tc, FUSE and memory cgroups, and about 500 MB for each parallel drill.
+// It needs root, ip, nft, tc and memory cgroups, and about 500 MB for each parallel drill.
 
 package main
 
@@ -44,25 +44,41 @@ func parseDrillOptions(arguments []string) (o drillOptions) {
 	first := flags.Uint64("seed", 0, "the first seed")
 	count := flags.Uint64("seeds", 200, "the number of drills")
 	only := flags.String("only", "", "a comma-separated `list` of seeds to run instead")
+	var wanted []string
+	flags.Func("incident", "run the first incident whose line in -list has this `text`, which may be given several times", func(text string) error {
+		wanted = append(wanted, text)
+		return nil
+	})
 	flags.Parse(arguments)
 	if flags.NArg() > 0 || o.parallel < 1 || *count < 1 {
 		log.Fatal("expected only flags, and positive values of -parallel and -seeds")
 	}
 
-	if *only == "" {
+	switch {
+	case *only != "":
+		o.seeds = seedsOf("-only", strings.Split(*only, ","), func(text string) (uint64, error) { return strconv.ParseUint(text, 10, 64) })
+	case wanted != nil:
+		o.seeds = seedsOf("-incident", wanted, func(text string) (uint64, error) { return findIncident(*first, text) })
+	default:
 		for n := range *count {
 			o.seeds = append(o.seeds, *first+n)
 		}
-		return o
-	}
-	for text := range strings.SplitSeq(*only, ",") {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			log.Fatalf("invalid -only: %v", err)
-		}
-		o.seeds = append(o.seeds, seed)
 	}
 	return o
+}
+
+// seedsOf returns each seed once, because a seed has one directory for its logs.
+func seedsOf(flagName string, texts []string, seedOf func(string) (uint64, error)) (seeds []uint64) {
+	for _, text := range texts {
+		seed, err := seedOf(text)
+		if err != nil {
+			log.Fatalf("invalid %s: %v", flagName, err)
+		}
+		if !slices.Contains(seeds, seed) {
+			seeds = append(seeds, seed)
+		}
+	}
+	return seeds
 }
 
 func runDrills(arguments []string) {

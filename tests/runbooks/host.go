@@ -46,7 +46,12 @@ type volume struct {
 
 type host struct {
 	volume
-	kept volume
+	// The copy that a rollback returns to.
+	kept                volume
+	keptChecksum        uint32
+	hasWrittenSinceKeep bool
+	// Only drills record a trace.
+	trace trace
 	// The address at which the member listens for peers.
 	address netip.Addr
 	// How clients connect and log in.
@@ -94,10 +99,15 @@ func (h *host) spawn() error {
 	if h.flags.exact != nil {
 		return h.member.Spawn(slices.Concat(h.member.Program, h.flags.exact)...)
 	}
-	if _, err := os.Stat(filepath.Join(h.member.Data, "member", "wal")); err == nil {
+	if h.hasData() {
 		return h.member.StartBare(h.flags.later...)
 	}
 	return h.member.StartBare(h.flags.first...)
+}
+
+func (h *host) hasData() bool {
+	_, err := os.Stat(filepath.Join(h.member.Data, "member", "wal"))
+	return err == nil
 }
 
 func (h *host) revive() {

@@ -3,8 +3,9 @@
 //	runbooks -oxetcd PATH -etcd PATH -etcdutl PATH [-seed 0] [-seeds 60] [-fixed NAMES]
 //		[-replay SEQUENCE] [-repetitions 12] [-parallel 4] [-logs DIR]
 //
-// It prints Markdown tables, and exits with 1 if oxetcd does worse or too few sequences were comparable.
-// It needs root and ip. `docs/internals/testing.md` describes the method, and verbs.go lists the actions.
+// It prints Markdown tables, and exits with 1 if oxetcd does worse, a fault does not strike, or too few
+// sequences were comparable. It needs root and ip. `docs/internals/testing.md` describes the method,
+// and verbs.go lists the actions.
 //
 // `runbooks drills` tests the doctor and the alerts instead, as drills.go describes.
 package main
@@ -52,26 +53,28 @@ func main() {
 	}
 	work := launcher.Isolate()
 
+	drawsSeeds := sequences == nil && *seeds > 0
 	if sequences == nil {
-		sequences = *chosen
-		for n := range *seeds {
-			sequences = append(sequences, draw(*first+n))
-		}
+		sequences = append(*chosen, drawMany(*first, *seeds)...)
 	}
 	c := comparison{
 		oxetcd: product{etcd: servers[0].Binary, etcdutl: servers[0].Binary, hasBackup: true},
 		etcd:   product{etcd: servers[1].Binary, etcdutl: *etcdutl},
 		zone:   serveNames(work), work: work, logs: cmp.Or(*logs, work), repetitions: *repetitions,
 	}
-	results := make([]result, len(sequences))
-	step.Parallel(*parallel, len(sequences), func(n int) {
-		results[n] = c.compare(sequences[n])
-		log.Print(results[n])
-	})
+	results := c.compareAll(sequences, *parallel)
+	for next := *first + *seeds; drawsSeeds && furtherSeeds(results) > 0; {
+		count := uint64(furtherSeeds(results))
+		log.Printf("too few sequences were comparable, so the run continues up to seed %d", next+count-1)
+		results = append(results, c.compareAll(drawMany(next, count), *parallel)...)
+		next += count
+	}
 
 	printVerdicts(os.Stdout, results)
 	fmt.Println()
 	printRestores(os.Stdout, results)
+	fmt.Println()
+	printAllowances(os.Stdout, sequenceAllowances, usedAllowances(results))
 	if problems := judge(results); len(problems) > 0 {
 		log.Fatalf("\n%s\nFAIL: %d problems", strings.Join(problems, "\n"), len(problems))
 	}
@@ -83,6 +86,15 @@ type comparison struct {
 	zone         *zone
 	work, logs   string
 	repetitions  int
+}
+
+func (c comparison) compareAll(sequences []sequence, parallel int) []result {
+	results := make([]result, len(sequences))
+	step.Parallel(parallel, len(sequences), func(n int) {
+		results[n] = c.compare(sequences[n])
+		log.Print(results[n])
+	})
+	return results
 }
 
 func (c comparison) compare(q sequence) result {

@@ -37,6 +37,8 @@ func (r record) address() netip.Addr {
 type zone struct {
 	records       sync.Map
 	addressesUsed atomic.Uint32
+	// The address in the latest answer for each name.
+	answers sync.Map
 }
 
 // newAddress returns a loopback address that no recent member has had.
@@ -99,7 +101,10 @@ func (z *zone) respond(query dnsmessage.Message) *dnsmessage.Message {
 	}
 
 	question := query.Questions[0]
-	address := z.resolve(strings.TrimSuffix(question.Name.String(), "."))
+	name := strings.TrimSuffix(question.Name.String(), ".")
+	address := z.resolve(name)
+	z.answers.Store(name, address)
+
 	if !address.IsValid() {
 		response.RCode = dnsmessage.RCodeNameError
 	} else if question.Type == dnsmessage.TypeA {

@@ -40,6 +40,10 @@ type outcome struct {
 	// Those of them that are a restored or old cluster of one, beside others with its cluster ID.
 	sole string
 
+	// The faults that have not struck, and the allowances that have excused others.
+	missed  []string
+	allowed []allowance
+
 	restoration restoration
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"oxetcd/tests/launcher"
 	"oxetcd/tests/launcher/step"
@@ -29,6 +30,8 @@ type site struct {
 	journal   *log.Logger
 	// The exits of each host before the latest `guard`.
 	guarded map[string]int64
+	// Whether one of verbsThatEndMembers has run.
+	mayMembersExit bool
 	deployment
 	outcome
 }
@@ -60,6 +63,7 @@ func run(q sequence, p product, z *zone, work, logs string) outcome {
 			break
 		}
 		s.done++
+		s.mayMembersExit = s.mayMembersExit || slices.Contains(verbsThatEndMembers, a.verb)
 	}
 
 	s.recordEnding()

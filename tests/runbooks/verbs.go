@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"oxetcd/tests/launcher"
+	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -29,8 +30,8 @@ var verbs = map[string]struct {
 	"found":    {"HOSTS", (*site).found},
 	"start":    {"HOSTS [listed=HOSTS] [resolves=(late|ready)]", (*site).start},
 	"force":    {"HOST", (*site).force},
-	"stop":     {"HOSTS", halt((*launcher.Process).Stop)},
-	"kill":     {"HOSTS", halt((*launcher.Process).Kill)},
+	"stop":     {"HOSTS", (*site).stop},
+	"kill":     {"HOSTS", (*site).kill},
 	"wait":     {"", func(*site, action) { time.Sleep(pause) }},
 	"write":    {"HOSTS [keys=COUNT]", (*site).write},
 	"save":     {"HOST", (*site).save},
@@ -73,10 +74,21 @@ func (s *site) force(a action) {
 	h.setFlags(s.commandLine(h, h.manifest))
 }
 
-func halt(how func(*launcher.Process)) func(*site, action) {
-	return func(s *site, a action) {
-		hosts := s.all(a.hosts)
-		step.Parallel(len(hosts), len(hosts), func(n int) { hosts[n].halt(how) })
+func haltTogether(hosts []*host, how func(*launcher.Process)) {
+	step.Parallel(len(hosts), len(hosts), func(n int) { hosts[n].halt(how) })
+}
+
+func (s *site) stop(a action) { haltTogether(s.all(a.hosts), (*launcher.Process).Stop) }
+
+func (s *site) kill(a action) {
+	hosts := s.all(a.hosts)
+	failures := slices.Repeat([]error{errNotStarted}, len(hosts))
+	step.Parallel(len(hosts), len(hosts), func(n int) {
+		hosts[n].halt(func(p *launcher.Process) { failures[n] = step.Try(func() { fault.Kill(p) }) })
+	})
+
+	for n, h := range hosts {
+		s.proveKill(h, failures[n])
 	}
 }
 
@@ -98,6 +110,7 @@ func (s *site) write(a action) {
 
 	for _, h := range s.all(a.hosts) {
 		h.awaitService()
+		h.hasWrittenSinceKeep = true
 	}
 }
 
@@ -151,6 +164,8 @@ func (s *site) keep(a action) {
 	for _, h := range s.all(a.hosts) {
 		h.kept = volume{h.manifest, h.origin, len(h.members()) == 1}
 		h.copyTo(h.member.Data + ".kept")
+		h.keptChecksum = checksum(h.member.Data + ".kept")
+		h.hasWrittenSinceKeep = false
 	}
 }
 
@@ -159,5 +174,6 @@ func (s *site) rollback(a action) {
 		h.erase()
 		h.volume = h.kept
 		copyDir(h.member.Data+".kept", h.member.Data)
+		s.proveRollback(h)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"oxetcd/tests/launcher"
 )
@@ -99,6 +100,7 @@ const (
 	bothUnsound  verdict = "not comparable: neither completes it with one history"
 	sharedRace   verdict = "not comparable: both lose a race at similar rates"
 	wrongRestore verdict = "WRONG restore of the backup"
+	missedFault  verdict = "a fault did NOT STRIKE"
 )
 
 // A pair has a run on oxetcd and one on etcd.
@@ -140,10 +142,25 @@ func (r result) restoreFault() error {
 	return nil
 }
 
+// missed returns the faults that have not struck, in any run of either server.
+func (r result) missed() (faults []string) {
+	for _, p := range r.pairs() {
+		for _, fault := range p.ours.missed {
+			faults = append(faults, "on oxetcd, "+fault)
+		}
+		for _, fault := range p.theirs.missed {
+			faults = append(faults, "on etcd, "+fault)
+		}
+	}
+	return faults
+}
+
 func (r result) verdict() verdict {
 	switch {
 	case r.restoreFault() != nil:
 		return wrongRestore
+	case r.missed() != nil:
+		return missedFault
 	case r.difference() != "":
 		return verdict(r.difference())
 	case r.shortfall() != none && r.isSharedRace():
@@ -181,23 +198,52 @@ func (r result) String() string {
 
 // judge returns the reasons for which the run fails.
 func judge(results []result) (problems []string) {
-	compared := 0
 	for _, r := range results {
-		if r.isComparable() {
-			compared++
-		}
 		switch r.verdict() {
 		case wrongRestore:
 			problems = append(problems, fmt.Sprintf("%s: %v", r.sequence.name, r.restoreFault()))
+		case missedFault:
+			problems = append(problems, fmt.Sprintf("%s: %s", r.sequence.name, strings.Join(r.missed(), "; ")))
 		case worse:
 			problems = append(problems, fmt.Sprintf("%s: %s", r.sequence.name, r.shortfall()))
 		}
 	}
 
-	if compared == 0 || 3*compared < 2*len(results) {
+	if compared := countComparable(results); compared == 0 || 3*compared < 2*len(results) {
 		problems = append(problems, fmt.Sprintf("only %d of %d sequences were comparable: expected two thirds", compared, len(results)))
 	}
 	return problems
+}
+
+func countComparable(results []result) (count int) {
+	for _, r := range results {
+		if r.isComparable() {
+			count++
+		}
+	}
+	return count
+}
+
+// fullSample is the number of sequences from which chance does not excuse too few comparable ones.
+const fullSample = 60
+
+// furtherSeeds returns how many comparable sequences a small run lacks, if that is its only problem
+// and a full sample can still have enough.
+func furtherSeeds(results []result) int {
+	lacking := 2*len(results) - 3*countComparable(results)
+	if lacking <= 0 || len(results)+lacking > fullSample || len(judge(results)) > 1 {
+		return 0
+	}
+	return lacking
+}
+
+func usedAllowances(results []result) (used []allowance) {
+	for _, r := range results {
+		for _, p := range r.pairs() {
+			used = slices.Concat(used, p.ours.allowed, p.theirs.allowed)
+		}
+	}
+	return used
 }
 
 // printVerdicts counts the verdicts, including the differences that never applied.
@@ -206,7 +252,7 @@ func printVerdicts(out io.Writer, results []result) {
 	for _, r := range results {
 		counts[r.verdict()]++
 	}
-	verdicts := []verdict{equal, better, worse, wrongRestore, bothUnsound, sharedRace}
+	verdicts := []verdict{equal, better, worse, wrongRestore, missedFault, bothUnsound, sharedRace}
 	for _, d := range differences {
 		verdicts = append(verdicts, verdict(d.name))
 	}

@@ -113,6 +113,20 @@ func TestARunNeedsEnoughComparableSequences(t *testing.T) {
 	}
 }
 
+func TestOnlyASmallRunWithoutOtherProblemsGetsFurtherSeeds(t *testing.T) {
+	for _, c := range []struct{ good, incomparable, worse, expected int }{
+		{2, 1, 0, 0}, {3, 2, 0, 1}, {0, 4, 0, 8}, {0, 4, 1, 0}, {39, 20, 0, 1}, {0, 21, 0, 0}, {87, 45, 0, 0},
+	} {
+		results := slices.Concat(
+			slices.Repeat([]result{resultOf("abc:1", "abc:1")}, c.good),
+			slices.Repeat([]result{resultOf("", "")}, c.incomparable),
+			slices.Repeat([]result{resultOf("", "abc:1")}, c.worse))
+		if found := furtherSeeds(results); found != c.expected {
+			t.Errorf("%+v: got %d", c, found)
+		}
+	}
+}
+
 func TestTheTableCountsEachDifference(t *testing.T) {
 	r := resultOf("bc:1 sole:a", "a:12")
 	var out strings.Builder
