@@ -112,6 +112,19 @@ allowances! {
     RegroupedTimeline: BackupLiveness =
         "A conflict with an own timeline may remain if the voters changed and it has none of \
          their addresses.";
+    UnreachedFullBackup: RolledBackBackup =
+        "A rollback may go unreported if its lost writes are only in a full backup that did not \
+         wait for its segment, as in commit 7fa34415.";
+    VanishedTimeline: BackupLiveness =
+        "The report of a vanished backup may remain if the key marker of an own timeline was lost, \
+         or a twin has received a listing without its own, because only an operator clears it.";
+    NoSurvivor: Converges =
+        "After the faults, the operator wipes every pod if the newest cluster's data is only on \
+         members that do not vote in its committed log, and whose own data does not list them. \
+         `etcdutl recover` can then use neither that data nor the data of a replaced cluster.";
+    StartedOver: Converges =
+        "After the faults, the operator wipes every pod if one advises starting over, and none \
+         runs Raft.";
 
     [Circumstance]
     // General: requests, replication, storage, watches and leases.
@@ -193,6 +206,12 @@ allowances! {
     UnnoticedCopy: Converges =
         "After the faults, the operator takes back a sole voter's old copy that no leader of its \
          cluster has exposed.";
+    OldDataWiped: WritesKept =
+        "After the faults, the operator wipes a pod that waits because its data is outdated, \
+         fenced or left over from a recovery. The remaining cluster must still have all its writes.";
+    RivalWiped: WritesKept =
+        "After the faults, the operator wipes the pods of all but one of the clusters that were \
+         founded independently, if a pod asks for that choice.";
     CopyForgetsEntries: DurableEntries =
         "A member on an old copy of its volume may lack entries that it had acknowledged.";
     CopyWithheld: WritesKept =
@@ -215,8 +234,8 @@ allowances! {
         "A restore point may need a corrupt segment, unless the member reports that it is \
          shipping, and so reads segments back.";
     RereadSegments: Restorable =
-        "For one lag limit after it begins to ship, a healthy leader may report an old restore \
-         point if a restore reaches a recent one.";
+        "For one lag limit after it begins to ship or starts over, a healthy leader may report an \
+         old restore point if a restore reaches a recent one.";
     LagAfterLoss: Restorable =
         "For one lag limit after a restore point falls back, it may be old if only lost or \
          corrupt objects separate it from a recent one.";
@@ -232,12 +251,6 @@ allowances! {
          index or the backup continues after it.";
     CorruptWalUnread: WalRetained =
         "A read for the backup may fail at a member with a flipped bit in its WAL.";
-    UnreachedFullBackup: RolledBackBackup =
-        "A rollback may go unreported if its lost writes are only in a full backup that did not \
-         wait for its segment, as in commit 7fa34415.";
-    VanishedTimeline: BackupLiveness =
-        "The report of a vanished backup may remain if the key marker of an own timeline was lost, \
-         or a twin has received a listing without its own, because only an operator clears it.";
     BeforeFirstFullBackup: Restore =
         "A target may be refused as too early if it precedes every full backup.";
     ExpiredGap: Restore =

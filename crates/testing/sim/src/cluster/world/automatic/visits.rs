@@ -123,9 +123,11 @@ impl Installation {
             | Remedy::JudgeWitness(_)
             | Remedy::DropLeftover
             | Remedy::DropFenced => {
+                tally::excuse(Allowance::OldDataWiped);
                 self.wipe(pod, "pods with old data are wiped");
             }
             Remedy::ChooseWrites { by, .. } if self.runs(by.0) => {
+                tally::excuse(Allowance::OldDataWiped);
                 self.wipe(pod, "pods with writes that a recovery lost are wiped");
             }
             Remedy::RestoreQuorum
@@ -158,12 +160,18 @@ impl Installation {
             Remedy::ChooseWrites { by, .. } | Remedy::Overrule(by) if !self.runs(by.0) => {
                 self.overrule(pod, by.0);
             }
-            Remedy::StartOver { .. } => self.keep_only(None, "pods start over"),
+            Remedy::StartOver { .. } if self.pods.iter().all(|it| it.live().is_none()) => {
+                self.keep_only(None, Allowance::StartedOver, "pods start over");
+            }
             Remedy::ChooseCluster(_) => {
                 let best = self.pods[..self.size].iter().filter(|pod| pod.server.data().is_some());
                 let best = best.max_by_key(|pod| (pod.service(), pod.live().is_some()));
                 let chosen = best.and_then(|pod| self.root(pod));
-                self.keep_only(chosen, "pods of an unrelated cluster are wiped");
+                self.keep_only(
+                    chosen,
+                    Allowance::RivalWiped,
+                    "pods of an unrelated cluster are wiped",
+                );
             }
             _ => {}
         }
@@ -180,21 +188,35 @@ impl Installation {
     /// Starts over if only removed members have data of this pod's cluster, or of the one that has
     /// replaced it. `etcdutl recover` then finds no survivor, and advises a restore.
     fn restore_without_survivor(&mut self, pod: usize) -> bool {
-        let own = ClusterId(self.pods[pod].ids().0);
+        let own = self.pods[pod].ids().0;
         let listed = self.pods[..self.size].iter().filter(|it| it.server.data().is_some());
-        let (newer, others): (Vec<_>, Vec<_>) =
-            listed.map(Pod::report).partition(|it| it.supersedes(own));
+        let (newer, others): (Vec<_>, Vec<_>) = listed.partition(|it| self.has_replaced(it, own));
         let found = if newer.is_empty() { &others } else { &newer };
-        let is_removed = |it: &MemberReport| it.members.iter().all(|peer| peer.id != it.member);
 
         let is_lost = !found.is_empty()
-            && found.iter().all(is_removed)
-            && others.iter().all(|it| it.cluster == own)
-            && plan::plan(found, PlanOptions::default(), 0) == Err(plan::Refusal::NoSurvivor);
+            && found.iter().all(|it| self.waits_as_removed(it))
+            && others.iter().all(|it| it.ids().0 == own);
         if is_lost {
-            self.keep_only(None, "pods start over, as for a restore");
+            self.keep_only(None, Allowance::NoSurvivor, "pods start over, as for a restore");
         }
         is_lost
+    }
+
+    /// Returns whether recoveries have led from the cluster `old` to that of this pod.
+    fn has_replaced(&self, pod: &Pod, old: u64) -> bool {
+        let id = pod.ids().0;
+        let cluster = &self.clusters[&id];
+        id != old && (cluster.root == old || cluster.recoveries.iter().any(|(it, _)| *it == old))
+    }
+
+    /// Returns whether a pod is no voter in its cluster's committed log, and its own data no longer
+    /// lists it. A member that has not applied its removal can still be recovered.
+    fn waits_as_removed(&self, pod: &Pod) -> bool {
+        let (cluster, member) = pod.ids();
+        let report = pod.report();
+        !self.clusters[&cluster].voters.contains(&member)
+            && report.cluster == ClusterId(cluster)
+            && report.members.iter().all(|peer| peer.id.0 != member)
     }
 
     /// Returns whether a fenced member that this pod knows has newer data than all running ones.
@@ -223,10 +245,12 @@ impl Installation {
         self.pods.iter().any(|pod| pod.live().is_some() && pod.ids().0 == cluster)
     }
 
-    /// Wipes the pods whose data does not stem from the founded cluster `root`.
-    fn keep_only(&mut self, root: Option<u64>, event: &'static str) {
+    /// Wipes the pods whose data does not stem from the founded cluster `root`, and counts each
+    /// as a use of the allowance.
+    fn keep_only(&mut self, root: Option<u64>, allowance: Allowance, event: &'static str) {
         for pod in 0..self.size {
             if self.root(&self.pods[pod]).is_some_and(|own| Some(own) != root) {
+                tally::excuse(allowance);
                 self.wipe(pod, event);
             }
         }
