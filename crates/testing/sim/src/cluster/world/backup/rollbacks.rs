@@ -125,7 +125,7 @@ impl Trial<'_> {
 
         for _ in 0..SETTLE_TICKS {
             self.tick();
-            if self.is_backed_up() {
+            if self.is_backed_up() && self.is_restorable() {
                 return Ok(());
             }
         }
@@ -139,6 +139,13 @@ impl Trial<'_> {
         status.doing == Doing::Shipping
             && status.index == self.volume.last()
             && self.process.requests.is_empty()
+    }
+
+    /// Whether the objects in the bucket reach that entry, whatever the member reports.
+    fn is_restorable(&self) -> bool {
+        let mut timelines = Catalog::read(self.bucket.all()).timelines;
+        let own = self.volume.timeline.and_then(|it| timelines.remove(&it)).unwrap_or_default();
+        own.full_backups.keys().any(|it| own.reach(it.index) == self.volume.last())
     }
 
     /// Ticks the shipper, and executes some of its requests in any order.
