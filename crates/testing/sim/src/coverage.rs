@@ -1,10 +1,11 @@
-//! Adds up the tallies of many seeds, and finds the checks that have hardly run.
+//! Adds up the tallies of many seeds, and finds the checks that have hardly run and the faults
+//! that have hardly struck.
 
 use std::collections::BTreeMap;
 
 use crate::{
     allowance::{Allowance, Cause},
-    tally::Tally,
+    tally::{Strike, Tally},
     verdict::Check,
 };
 
@@ -18,6 +19,8 @@ pub struct Coverage {
     seeds: u64,
     checks: BTreeMap<Check, Counts>,
     allowances: BTreeMap<Allowance, u64>,
+    /// The number of seeds in which each fault has struck.
+    strikes: BTreeMap<Strike, u64>,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +36,9 @@ impl Coverage {
         self.seeds += 1;
         for allowance in Allowance::ALL {
             *self.allowances.entry(*allowance).or_default() += tally.uses(*allowance);
+        }
+        for strike in Strike::ALL {
+            *self.strikes.entry(*strike).or_default() += u64::from(tally.strikes(*strike) > 0);
         }
 
         // The product's assertions run where the simulator cannot count them.
@@ -52,8 +58,18 @@ impl Coverage {
         (self.seeds >= SEEDS_MIN).then(|| rare.map(|(check, _)| *check).collect())
     }
 
+    /// Returns the faults that have not struck in one seed for every full [`SEEDS_MIN`]. This floor
+    /// is lower than that of the checks, because some faults need several rare draws.
+    pub fn rare_faults(&self) -> Vec<Strike> {
+        let rare = self.strikes.iter().filter(|(_, seeds)| **seeds < self.seeds / SEEDS_MIN);
+        rare.map(|(strike, _)| *strike).collect()
+    }
+
     pub fn summary(&self) -> String {
-        let mut lines = vec!["checks".to_owned(), "       ran   excused  in seeds".to_owned()];
+        let mut lines = vec!["seeds in which a fault struck".to_owned()];
+        lines.extend(self.strikes.iter().map(|(strike, seeds)| format!("{seeds:>10} {strike:?}")));
+
+        lines.extend(["checks".to_owned(), "       ran   excused  in seeds".to_owned()]);
         for (check, Counts { ran, excused, seeds }) in &self.checks {
             lines.push(format!("{ran:>10}{excused:>10}{seeds:>10} {check}"));
         }
@@ -71,7 +87,7 @@ impl Coverage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tally::{excuse, ran, take};
+    use crate::tally::{excuse, ran, struck, take};
 
     /// Adds up seeds in which all other checks run, and `quota` stands for the quota's check.
     fn coverage(seeds: u64, quota: impl Fn(u64)) -> Coverage {
@@ -102,6 +118,16 @@ mod tests {
         assert_eq!(coverage.below_floor(), Some(vec![Check::Quota]));
         assert!(coverage.summary().contains("      1000      1000         0 quota:"));
         assert!(coverage.summary().contains("      1000 SparseFile"));
+    }
+
+    #[test]
+    fn a_fault_must_strike_in_one_seed_of_a_thousand() {
+        let pauses_once = |seed| {
+            let strikes = Strike::ALL.iter().copied();
+            strikes.filter(|it| *it != Strike::Pause || seed == 0).for_each(struck);
+        };
+        assert_eq!(coverage(1_000, pauses_once).rare_faults(), []);
+        assert_eq!(coverage(2_000, pauses_once).rare_faults(), [Strike::Pause]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use rand::{SeedableRng, rngs::StdRng};
 use crate::{
     cluster::{Report, Swarm, run, run_automatic, run_degraded, run_procedure},
     coverage::{Coverage, FLOOR_SEEDS, SEEDS_MIN},
-    tally,
+    tally::{self, Strike},
     verdict::{Check, Failure, fail},
 };
 
@@ -73,6 +73,8 @@ pub struct Sums {
     pub coverage: Coverage,
     /// The checks that have hardly run, or `None` if the seeds are no fair sample.
     pub below_floor: Option<Vec<Check>>,
+    /// The faults that have hardly struck in a fair sample.
+    pub rare_faults: Vec<Strike>,
     /// The failed seeds and their messages.
     pub failures: Vec<(u64, String)>,
 }
@@ -97,7 +99,9 @@ impl Sums {
     }
 
     pub fn has_passed(&self) -> bool {
-        self.failures.is_empty() && self.below_floor.as_ref().is_none_or(Vec::is_empty)
+        self.failures.is_empty()
+            && self.below_floor.as_ref().is_none_or(Vec::is_empty)
+            && self.rare_faults.is_empty()
     }
 
     fn describe_floor(&self) -> String {
@@ -147,6 +151,9 @@ impl Sums {
         lines.push(self.coverage.summary());
 
         lines.push(self.describe_floor());
+        for rare in &self.rare_faults {
+            lines.push(format!("FAILED: {rare:?} struck in fewer than one of {SEEDS_MIN} seeds"));
+        }
         if !self.failures.is_empty() {
             let seeds: Vec<String> =
                 self.failures.iter().map(|(seed, _)| seed.to_string()).collect();
@@ -237,13 +244,22 @@ pub fn run_many(
     sums.failures.sort();
     // A part or a step between seeds leaves out whole scenarios.
     let is_sample = every == 1 && parts.len() == Part::ALL.len();
-    sums.below_floor = sums.coverage.below_floor().filter(|_| is_sample);
+    if is_sample {
+        sums.below_floor = sums.coverage.below_floor();
+        sums.rare_faults = sums.coverage.rare_faults();
+    }
     sums
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_fault_that_hardly_strikes_fails_a_run_without_failed_seeds() {
+        let sums = Sums { rare_faults: vec![Strike::Pause], ..Sums::default() };
+        assert!(!sums.has_passed() && sums.summary().contains("FAILED: Pause"));
+    }
 
     #[test]
     fn a_check_below_the_floor_fails_a_run_without_failed_seeds() {

@@ -1,16 +1,20 @@
-//! Counts how often each check ran and each allowance was used.
+//! Counts how often each check ran, each allowance was used and each fault struck.
 //!
 //! A run has one thread, so the counts belong to the thread. A run only adds to them and never
 //! reads them, so they cannot influence it.
 
+mod strike;
+
 use std::cell::RefCell;
 
+pub use self::strike::Strike;
 use crate::{allowance::Allowance, verdict::Check};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tally {
     runs: [u64; Check::ALL.len()],
     uses: [u64; Allowance::ALL.len()],
+    strikes: [u64; Strike::ALL.len()],
 }
 
 thread_local! {
@@ -27,6 +31,10 @@ pub fn excuse(allowance: Allowance) {
     TALLY.with_borrow_mut(|tally| tally.uses[allowance as usize] += 1);
 }
 
+pub fn struck(strike: Strike) {
+    TALLY.with_borrow_mut(|tally| tally.strikes[strike as usize] += 1);
+}
+
 /// Returns what this thread has counted since the last call.
 pub fn take() -> Tally {
     TALLY.take()
@@ -34,13 +42,21 @@ pub fn take() -> Tally {
 
 impl Default for Tally {
     fn default() -> Tally {
-        Tally { runs: [0; Check::ALL.len()], uses: [0; Allowance::ALL.len()] }
+        Tally {
+            runs: [0; Check::ALL.len()],
+            uses: [0; Allowance::ALL.len()],
+            strikes: [0; Strike::ALL.len()],
+        }
     }
 }
 
 impl Tally {
     pub fn runs(&self, check: Check) -> u64 {
         self.runs[check as usize]
+    }
+
+    pub fn strikes(&self, strike: Strike) -> u64 {
+        self.strikes[strike as usize]
     }
 
     pub fn uses(&self, allowance: Allowance) -> u64 {

@@ -16,6 +16,8 @@ use backup::{
 use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
 
+use crate::tally::{Strike, struck};
+
 /// The longest delay until a listing shows a new object.
 pub(super) const LATE_US: u64 = 2_000_000;
 
@@ -148,6 +150,7 @@ impl Bucket {
         let Some(name) = self.objects.keys().nth(at).cloned() else { return false };
         self.objects.remove(&name);
         self.corrupt.remove(&name);
+        struck(Strike::LostObject);
         self.damage.push(Damage { name, harm: Harm::Lost });
         true
     }
@@ -196,6 +199,7 @@ impl Bucket {
             _ => denied == Denied::Everything,
         });
         if is_denied {
+            struck(Strike::DeniedRequest);
             return Some(Response::Failed("access denied".to_owned()));
         }
         let fails = FaultRates::occurs(rng, fault_rates.fails, faulty);
@@ -203,6 +207,7 @@ impl Bucket {
         let failed = || Response::Failed("internal server error".to_owned());
         // The other half of these requests take effect anyway.
         if (fails || hangs) && rng.random_bool(0.5) {
+            struck(if fails { Strike::FailedRequest } else { Strike::HungRequest });
             return fails.then(failed);
         }
         let response = if let Work::Delete { mut names } = work {
@@ -215,12 +220,15 @@ impl Bucket {
             self.perform(work, now_us, &mut |bucket, name, mut bytes| {
                 let late = FaultRates::occurs(rng, fault_rates.late, faulty);
                 let listed_us = now_us + if late { rng.random_range(0..LATE_US) } else { 0 };
-                if FaultRates::occurs(rng, fault_rates.lies, faulty)
-                    || bucket.objects.contains_key(&name)
-                {
+                let lies = FaultRates::occurs(rng, fault_rates.lies, faulty);
+                if bucket.objects.contains_key(&name) {
                     return;
                 }
+                if lies {
+                    return struck(Strike::DroppedUpload);
+                }
                 if FaultRates::occurs(rng, fault_rates.corrupts, faulty) && name.contains("/log/") {
+                    struck(Strike::CorruptObject);
                     bytes.truncate(bytes.len() - 1);
                     bucket.corrupt.insert(name.clone());
                     bucket.damage.push(Damage { name: name.clone(), harm: Harm::Corrupted });

@@ -25,7 +25,10 @@ use super::{
     tuning::Tuning,
     workers::{Commit, Feedback, Workers},
 };
-use crate::verdict::{Check, Failure};
+use crate::{
+    tally::{Strike, struck},
+    verdict::{Check, Failure},
+};
 
 /// The most syncs that a snapshot from the leader and the following Ready need.
 const SYNCS_MAX: u64 = 5;
@@ -325,6 +328,7 @@ impl Live {
             let nth = seed.map_or(1, |seed| 1 + seed % SYNCS_MAX);
             self.plan_disk_failure(Operation::Sync, nth, Fault::Error(EIO));
             if let Err(failure) = self.write(now_ms) {
+                struck(Strike::InterruptedWrite);
                 self.workers.env.report(failure);
             }
         }

@@ -36,7 +36,7 @@ use crate::{
         Tuning,
         member::{Live, Output, Packet},
     },
-    tally,
+    tally::{self, Strike, struck},
     verdict::{Check, Failure},
 };
 
@@ -306,6 +306,10 @@ impl Installation {
             let member = packet.message.to;
             let is_snapshot = packet.database.is_some();
             let to = self.running(from, (cluster, member));
+            let is_addressee = |pod: &Pod| pod.live().is_some() && pod.ids() == (cluster, member);
+            if to.is_none() && self.pods.iter().any(is_addressee) {
+                struck(Strike::SplitPods);
+            }
             let to = to.filter(|to| !self.pods[*to].server.knows_removed(sender));
             let to = to.filter(|to| !self.ignores(*to, sender));
             if let Some(to) = to {

@@ -7,7 +7,7 @@ use super::{Event, World};
 use crate::{
     allowance::Allowance,
     cluster::member::wal_dir,
-    tally::excuse,
+    tally::{Strike, excuse, struck},
     verdict::{Check, Failure, UNREADABLE_WAL},
 };
 
@@ -80,6 +80,11 @@ impl World {
         slot.is_corrupt = true;
         slot.damage = damage;
         self.count(fault);
+        struck(match damage {
+            None => Strike::WipedDisk,
+            Some(Damage::Wal) => Strike::FlippedWal,
+            Some(Damage::Backend) => Strike::FlippedBackend,
+        });
         if damage.is_none() {
             self.retire(victim);
         }

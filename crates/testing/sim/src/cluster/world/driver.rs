@@ -34,6 +34,7 @@ use self::errors::{ActionError, errors};
 use super::server::{Server, Volume};
 use crate::{
     cluster::member::Identity,
+    tally::{Strike, struck},
     verdict::{Check, Failure, fail},
 };
 
@@ -70,6 +71,7 @@ pub(super) trait Site {
     fn injects(&mut self, event: &'static str) -> bool {
         let fails = self.draw_failure();
         if fails {
+            struck(Strike::FailedAction);
             self.count(event);
         }
         fails

@@ -8,6 +8,7 @@ use vfs::fault::{Fault, Operation};
 use super::{Event, World, reconfiguration::removal};
 use crate::{
     cluster::{disk::EIO, member::Ended, swarm::FaultKind},
+    tally::{Strike, struck},
     verdict::Failure,
 };
 
@@ -75,6 +76,7 @@ impl World {
             FaultKind::ClockJump => {
                 self.count("clock jumps");
                 let ms = self.rng.random_range(10..5_000);
+                struck(Strike::ClockJump);
                 self.slot(victim).clock_ahead_ms += ms;
                 let jump = (victim, self.now_us / 1000, ms);
                 self.history.clocks.jumps.push(jump);
@@ -180,6 +182,7 @@ impl World {
         let slot = self.slot(member);
         let Some(live) = slot.live.take() else { return Ok(off_us) };
         slot.disk = Some(live.crash(seed));
+        struck(if killed { Strike::Kill } else { Strike::PowerLoss });
         slot.paused_until_us = 0;
         if killed {
             self.close_sockets(member);

@@ -10,7 +10,7 @@ use rand::Rng;
 use super::{Event, World};
 use crate::{
     cluster::member::Packet,
-    tally::ran,
+    tally::{Strike, ran, struck},
     verdict::{Check, Failure},
 };
 
@@ -35,13 +35,19 @@ impl World {
 
         let lossy = self.faulty && self.rng.random_range(0..1000) < self.swarm.loss;
         if lossy {
+            struck(Strike::LostMessage);
             self.count("messages lost");
         }
         let ailing_us = self.ailing_delay_us(from, &packet.message);
-        let lost = lossy
-            || ailing_us.is_none()
-            || self.cut.contains(&(from, to))
-            || !self.slots.contains_key(&to);
+        if ailing_us != Some(0) {
+            struck(Strike::DegradedLink);
+        }
+        let is_cut = self.cut.contains(&(from, to));
+        if is_cut {
+            struck(Strike::CutLink);
+        }
+
+        let lost = lossy || ailing_us.is_none() || is_cut || !self.slots.contains_key(&to);
         let ailing_us = ailing_us.unwrap_or(0);
         if is_snapshot {
             // The acknowledgement of a snapshot may be lost.
@@ -59,6 +65,7 @@ impl World {
         let twice =
             self.faulty && !is_proposal && self.rng.random_range(0..1000) < self.swarm.duplication;
         if twice {
+            struck(Strike::DoubledMessage);
             self.count("messages doubled");
             let delay = self.delay();
             self.after(delay, Event::Deliver(Box::new(packet.clone())));

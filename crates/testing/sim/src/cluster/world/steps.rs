@@ -10,10 +10,11 @@ use super::{Event, Slot, Task, World, damage::Damage, single_fault::SLOW_SYNC_US
 use crate::{
     allowance::Allowance,
     cluster::{
+        disk::ENOSPC,
         history,
         member::{Live, Output},
     },
-    tally::{excuse, ran},
+    tally::{Strike, excuse, ran, struck},
     verdict::{Check, Failure, fail},
 };
 
@@ -35,6 +36,7 @@ impl World {
         };
         self.now_us = self.now_us.max(at);
         if let Some(until) = self.postponed(&event) {
+            struck(Strike::Pause);
             self.events.insert((until, sequence), event);
             return Ok(());
         }
@@ -226,6 +228,10 @@ impl World {
         let outputs = std::mem::take(&mut live.workers.env.outputs);
         if let Err(fatal) = outcome {
             let is_injected = live.workers.env.excuse_injected(&fatal);
+            if is_injected {
+                let is_full = fatal.what.contains(&format!("(os error {ENOSPC})"));
+                struck(if is_full { Strike::FullDisk } else { Strike::FailedDisk });
+            }
             self.handle_visible_outputs(member, outputs)?;
             return match is_injected {
                 true => self.crash(member, false),
@@ -323,6 +329,7 @@ impl World {
             apply_us = install_us;
         }
         if write && slow {
+            struck(Strike::SlowSync);
             self.count("slow syncs");
         }
         if unsaved && self.faulty && self.rng.random_bool(0.3) {

@@ -14,7 +14,7 @@ use super::{Installation, PODS, list::ordinal, operator::Fault, pod::Pod};
 use crate::{
     allowance::Allowance,
     cluster::world::server::{Copied, Volume},
-    tally,
+    tally::{self, Strike, struck},
     verdict::{Check, Failure, fail},
 };
 
@@ -144,6 +144,7 @@ impl Installation {
             _ => return tally::excuse(Allowance::CopyWithheld),
         };
         self.wipe(pod, event);
+        struck(Strike::OldVolume);
         self.pods[pod].server.volume = Some(copy.volume);
         self.perhaps_cut_off(pod);
     }

@@ -18,7 +18,11 @@ use super::{
     list::ordinal,
     pod::{Pod, Process},
 };
-use crate::{allowance::Allowance, tally, verdict::Failure};
+use crate::{
+    allowance::Allowance,
+    tally::{self, Strike, struck},
+    verdict::Failure,
+};
 
 /// The rounds after which `etcdutl resize` fails.
 const RESIZE_ROUNDS: u64 = 70;
@@ -83,7 +87,12 @@ impl Installation {
                 self.note("pods crash", pod);
                 self.stop(pod);
             }
-            Fault::LostVolume => self.wipe(pod, "pods lose their volume"),
+            Fault::LostVolume => {
+                if self.pods[pod].server.data().is_some() {
+                    struck(Strike::LostVolume);
+                }
+                self.wipe(pod, "pods lose their volume");
+            }
             Fault::Partition => {
                 let is_split = self.pods.iter().any(|pod| pod.side != 0);
                 let chance = if is_split && self.rng.random_bool(0.7) { 0.0 } else { 0.3 };

@@ -3,7 +3,11 @@
 use rand::Rng;
 
 use super::{EPOCH_MS, Event, World};
-use crate::{cluster::bucket::Denied, verdict::Failure};
+use crate::{
+    cluster::bucket::Denied,
+    tally::{Strike, struck},
+    verdict::Failure,
+};
 
 pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
@@ -95,6 +99,9 @@ impl World {
     pub(in crate::cluster) fn wall_ms(&self, member: u64) -> u64 {
         let wrong = self.backup.as_ref().and_then(|backup| backup.wrong_clock);
         let wrong = wrong.filter(|(victim, _)| *victim == member && self.faulty);
+        if wrong.is_some() {
+            struck(Strike::WrongDate);
+        }
         (EPOCH_MS + self.now_us / 1000).saturating_add_signed(wrong.map_or(0, |(_, by_ms)| by_ms))
     }
 }
