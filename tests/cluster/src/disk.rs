@@ -29,9 +29,11 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates and mounts a disk, with its image in `directory`.
+    /// Creates and mounts a disk, with its image in `directory`. As on a stock Debian, it has a
+    /// journal and does not discard freed blocks.
     pub fn make(directory: &Path, name: &str) -> Result<Disk> {
-        Disk::make_with(directory, name, &["mkfs.ext4", "-q", "-F", "-E", "lazy_itable_init=1"])
+        let mkfs = ["mkfs.ext4", "-q", "-F", "-O", "has_journal", "-E", "lazy_itable_init=1"];
+        Disk::make_with(directory, name, &mkfs)
     }
 
     /// Creates a disk whose file system is made by the command `mkfs`.
@@ -41,7 +43,7 @@ impl Disk {
         stdout_of(Command::new(mkfs[0]).args(&mkfs[1..]).arg(&image))?;
         let mount = directory.join(format!("{name}.mount"));
         std::fs::create_dir_all(&mount)?;
-        stdout_of(Command::new("mount").args(["-o", "loop,noatime"]).args([&image, &mount]))?;
+        stdout_of(Command::new("mount").args(["-o", "loop,nodiscard"]).args([&image, &mount]))?;
         // The loop device keeps the image for as long as it needs it.
         std::fs::remove_file(&image)?;
         let _unmounter = Unmounter::start(&mount)?;
@@ -54,11 +56,11 @@ impl Disk {
     }
 
     /// Blocks every write and sync until [`Disk::thaw`].
-    pub fn freeze(&self) -> Result<()> {
+    pub(crate) fn freeze(&self) -> Result<()> {
         self.control(FIFREEZE).context("freeze a disk")
     }
 
-    pub fn thaw(&self) -> Result<()> {
+    pub(crate) fn thaw(&self) -> Result<()> {
         self.control(FITHAW).context("thaw a disk")
     }
 

@@ -3,10 +3,12 @@
 use std::{
     fs::{File, OpenOptions},
     io,
+    net::Ipv4Addr,
     os::{
         fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
         unix::fs::OpenOptionsExt,
     },
+    process::Command,
 };
 
 use anyhow::{Context, Result};
@@ -14,6 +16,8 @@ use rustix::{
     net::{AddressFamily, SocketFlags, SocketType, socket_with},
     thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe},
 };
+
+use crate::process::stdout_of;
 
 /// A large MTU means fewer packets to forward.
 const MTU: i32 = 32_768;
@@ -31,6 +35,7 @@ impl Namespace {
             unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.context("make a network namespace")?;
             let namespace = File::open("/proc/thread-self/ns/net").context("open the namespace")?;
             let device = tun(address)?;
+            use_cubic(address).context("select CUBIC")?;
             Ok((Namespace(namespace.into()), device))
         })
         .join()
@@ -72,6 +77,23 @@ fn tun(address: [u8; 4]) -> Result<OwnedFd> {
         control(socket, libc::SIOCSIFFLAGS, &mut request).context("bring an interface up")?;
     }
     Ok(device.into())
+}
+
+/// Gives all IPv4 connections the default congestion control of Linux, whichever the host has. It
+/// is set on the routes, because a child namespace may be refused the sysctl.
+fn use_cubic(address: [u8; 4]) -> Result<()> {
+    let own = Ipv4Addr::from(address);
+    let subnet = own & Ipv4Addr::new(255, 255, 255, 0);
+    let routes = [
+        format!("{subnet}/24 dev eth0 src {own}"),
+        format!("local {own} dev eth0 src {own}"),
+        "local 127.0.0.1 dev lo src 127.0.0.1".to_owned(),
+    ];
+    for route in routes {
+        let words = format!("route change {route} congctl cubic");
+        stdout_of(Command::new("ip").args(words.split(' ')))?;
+    }
+    Ok(())
 }
 
 fn named(name: &str) -> libc::ifreq {
