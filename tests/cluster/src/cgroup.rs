@@ -59,7 +59,13 @@ impl Cgroup {
     pub fn set_memory(&self, bytes: Option<u64>) -> Result<()> {
         let unlimited = if self.path.starts_with(VERSION_1) { "-1" } else { "max" };
         let text = bytes.map_or(unlimited.to_owned(), |bytes| bytes.to_string());
-        fs::write(&self.limit, text).context("set the memory limit")
+        fs::write(&self.limit, text).context("set the memory limit")?;
+
+        let Some(bytes) = bytes else { return Ok(()) };
+        let applied: u64 = fs::read_to_string(&self.limit)?.trim_end().parse()?;
+        let is_applied = applied.abs_diff(bytes) < rustix::param::page_size() as u64;
+        ensure!(is_applied, "the kernel has set a memory limit of {applied} instead of {bytes}");
+        Ok(())
     }
 
     /// Moves the calling process into the cgroup. It allocates nothing, so it can run between fork

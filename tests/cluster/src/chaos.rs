@@ -14,6 +14,7 @@ mod few;
 mod membership;
 pub(crate) mod nemesis;
 pub mod plant;
+mod strikes;
 pub mod summary;
 
 use std::{path::PathBuf, time::Duration};
@@ -34,7 +35,8 @@ pub struct Plan {
     pub members: usize,
     /// The executables, which are assigned to the slots round-robin.
     pub binaries: Vec<Binary>,
-    /// How long faults are injected.
+    /// How long faults are injected at least. They continue until those of each enabled class have
+    /// struck.
     pub duration: Duration,
     /// Determines the faults and requests.
     pub seed: u64,

@@ -137,7 +137,8 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster, waits until it serves, and runs `test` inside the cluster's network. If
     /// the test fails, the end of each member's log is printed to standard error. Every test fails
-    /// if oxetcd panics, or is ended by a signal that the test has not sent.
+    /// if oxetcd panics, or is ended by a signal that the test has not sent, and if a fault of a
+    /// link or a disk has never struck.
     pub fn with<T: Send>(
         options: Options,
         test: impl AsyncFnOnce(&mut Cluster) -> Result<T> + Send,
@@ -165,7 +166,8 @@ impl Cluster {
             let result = async {
                 cluster.start_all().await?;
                 let value = test(&mut cluster).await?;
-                cluster.ensure_no_defect().map(|()| value)
+                cluster.ensure_no_defect()?;
+                cluster.ensure_faults_struck().map(|()| value)
             };
             let result = result.await;
             if result.is_err() {
@@ -479,6 +481,13 @@ impl Cluster {
         let defects: Vec<_> = crashes.filter(|it| it.is_defect).map(|it| it.text).collect();
         ensure!(defects.is_empty(), "a member crashed: {}", defects.join("\n"));
         Ok(())
+    }
+
+    fn ensure_faults_struck(&self) -> Result<()> {
+        if let Ok(wire) = self.network.wire() {
+            wire.injections.ensure_struck()?;
+        }
+        self.members.iter().try_for_each(Member::ensure_faults_struck)
     }
 
     /// Prints the end of each member's log to standard error.

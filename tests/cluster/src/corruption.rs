@@ -6,19 +6,27 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-use crate::{cluster::Member, ledger::Cause};
+use crate::{cluster::Member, injection::Injection, ledger::Cause};
 
-/// Flips a bit in each copy of `marker` in the WAL or in the backend, and returns their number.
-pub(crate) fn flip_marker(member: &Member, marker: &str, in_wal: bool) -> Result<usize> {
+/// Flips a bit in each copy of `marker` in the WAL or in the backend. The fault strikes if
+/// there is one.
+pub(crate) fn flip_marker(member: &Member, marker: &str, in_wal: bool) -> Result<Injection> {
     member.begin(Cause::Corruption);
     let root = member.data_dir();
     let files = match in_wal {
         true => segments(&member.wal_dir().unwrap_or(root.join("member/wal")))?,
         false => vec![root.join("member/snap/oxetcd/data.mdb")],
     };
-    files.iter().map(|file| flip(file, marker.as_bytes())).sum()
+
+    let injection = member.injections.begin(format!("a flipped bit in {marker} of {files:?}"));
+    for file in &files {
+        if flip(file, marker.as_bytes())? > 0 {
+            injection.strike();
+        }
+    }
+    Ok(injection)
 }
 
 fn segments(wal: &Path) -> Result<Vec<PathBuf>> {
@@ -29,10 +37,13 @@ fn segments(wal: &Path) -> Result<Vec<PathBuf>> {
 /// Flips a bit in each copy of `marker` in a file, durably, and returns their number.
 fn flip(path: &Path, marker: &[u8]) -> Result<usize> {
     let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    let file = OpenOptions::new().write(true).open(path)?;
+    let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut count = 0;
     for at in memchr::memmem::find_iter(&bytes, marker) {
         file.write_all_at(&[marker[1] ^ 0x10], at as u64 + 1)?;
+        let mut changed = vec![0; marker.len()];
+        file.read_exact_at(&mut changed, at as u64)?;
+        ensure!(changed != marker, "{} is unchanged at offset {at}", path.display());
         count += 1;
     }
     file.sync_all()?;

@@ -67,6 +67,8 @@ struct Period {
 pub struct Counts {
     pub checks: BTreeMap<Claim, usize>,
     pub excuses: BTreeMap<Allowance, usize>,
+    /// What power losses and slow clients have found to strike.
+    pub notes: BTreeMap<&'static str, usize>,
     /// The longest time from the end of a fault until a request was sent that it excused.
     pub longest_recovery: Duration,
 }
@@ -127,6 +129,10 @@ impl Ledger {
 
     pub(crate) fn checked(&self, claim: Claim, times: usize) {
         *self.entries().counts.checks.entry(claim).or_default() += times;
+    }
+
+    pub(crate) fn note(&self, what: &'static str) {
+        *self.entries().counts.notes.entry(what).or_default() += 1;
     }
 
     pub(crate) fn excuse(&self, allowance: Allowance) {

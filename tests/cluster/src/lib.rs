@@ -14,6 +14,7 @@
 //! | [`disk`] | A disk that can stall |
 //! | [`volatile`] | A disk that can lose unsynced data, or be full, slow or failing |
 //! | [`cgroup`] | A memory limit for a member |
+//! | [`injection`] | The proof that a fault has struck |
 //! | [`load`] | Clients that record their requests and responses |
 //! | [`history`] | Checkers for linearizability, watches and leases |
 //! | [`judgement`] | Collects the record of a load, and runs the checkers on it |
@@ -45,6 +46,7 @@ pub mod dataset;
 pub mod disk;
 pub mod history;
 pub mod http;
+pub mod injection;
 pub mod judgement;
 pub mod kept;
 pub mod ledger;

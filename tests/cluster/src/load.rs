@@ -125,6 +125,10 @@ struct Shared {
     compactions: Mutex<Vec<Compaction>>,
     /// The number of compactions that have succeeded.
     compacted: AtomicU64,
+    /// The number of responses that have returned all keys of the bulk client.
+    paged: AtomicU64,
+    /// For each slow connection of that client, whether it has held back a response.
+    slow_clients: Mutex<Vec<bool>>,
     failures: Mutex<Vec<Failed>>,
     completed: AtomicU64,
     pending: AtomicU64,
@@ -162,6 +166,8 @@ impl Load {
             watched: AtomicI64::new(plan.origin),
             compactions: Mutex::default(),
             compacted: AtomicU64::new(0),
+            paged: AtomicU64::new(0),
+            slow_clients: Mutex::default(),
             failures: Mutex::default(),
             completed: AtomicU64::new(0),
             pending: AtomicU64::new(0),
@@ -271,6 +277,11 @@ impl Load {
 
     pub fn clock(&self) -> Clock {
         self.shared.clock
+    }
+
+    /// Returns whether a response has returned all keys of the bulk client.
+    pub(crate) fn has_paged(&self) -> bool {
+        self.shared.paged.load(Ordering::Relaxed) > 0
     }
 
     /// Returns how many leases have expired although a client kept renewing them.

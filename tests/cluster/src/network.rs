@@ -18,7 +18,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 
 pub(crate) use self::namespace::Namespace;
-pub use self::wire::{Rule, Wire};
+pub use self::wire::{Rule, Wire, links_among};
 
 /// The maximum number of members in a wired network.
 pub const SLOTS: usize = 9;

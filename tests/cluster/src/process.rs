@@ -127,7 +127,10 @@ impl Process {
         self.signal(Signal::STOP)?;
 
         let deadline = Instant::now() + PATIENCE;
-        while self.status()?.is_none() && !self.has_stopped_thread()? {
+        while !self.has_stopped_thread()? {
+            if let Some(status) = self.status()? {
+                bail!("a process has exited instead of stopping: {status}");
+            }
             ensure!(Instant::now() < deadline, "process {} does not stop", self.pid());
             thread::sleep(Duration::from_millis(1));
         }
@@ -139,6 +142,17 @@ impl Process {
         let threads = fs::read_dir(format!("/proc/{}/task", self.pid()))?.flatten();
         let mut statuses = threads.flat_map(|it| fs::read_to_string(it.path().join("status")));
         Ok(statuses.any(|status| status.contains("State:\tT")))
+    }
+
+    /// Returns whether one of its threads waits for a frozen file system.
+    pub(crate) fn waits_for_thaw(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid()));
+        threads.into_iter().flatten().flatten().any(|thread| {
+            let read = |name| fs::read_to_string(thread.path().join(name)).unwrap_or_default();
+            // A kernel that cannot name the function in which a thread waits reports 0.
+            matches!(&read("wchan")[..], "percpu_rwsem_wait" | "0")
+                && read("status").contains("State:\tD")
+        })
     }
 
     /// Kills the process if it still runs, and reaps it.

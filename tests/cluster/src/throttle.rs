@@ -3,6 +3,7 @@
 
 use std::{io, time::Duration};
 
+use anyhow::{Result, ensure};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream},
     sync::watch,
@@ -33,9 +34,13 @@ impl Throttle {
         Throttle { pace: watch::Sender::new(pace), has_begun: watch::Sender::new(false) }
     }
 
-    /// Lets the client read at full speed from now on.
-    pub fn release(&self) {
-        self.pace.send_replace(Pace::Prompt);
+    /// Lets the client read at full speed from now on. Fails if it was to be slow, but has had no
+    /// large response to hold back.
+    pub fn release(&self) -> Result<()> {
+        let has_struck = self.has_begun();
+        let pace = self.pace.send_replace(Pace::Prompt);
+        ensure!(has_struck || pace == Pace::Prompt, "a slow client has held back no response");
+        Ok(())
     }
 
     /// Returns whether a large response has begun to arrive.
@@ -78,5 +83,19 @@ impl Throttle {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_client_must_have_held_back_a_large_response() {
+        for (bytes, strikes) in [(FREE_BYTES, false), (FREE_BYTES + 1, true)] {
+            let throttle = Throttle::new(Pace::BytesPerSecond(1 << 30));
+            throttle.forward(&vec![0; bytes][..], tokio::io::sink()).await.unwrap();
+            assert_eq!(throttle.release().is_ok(), strikes);
+        }
     }
 }

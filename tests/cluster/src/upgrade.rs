@@ -132,6 +132,11 @@ pub fn run(plan: &Plan) -> Result<Summary> {
                 run.round(round, from, to).await?;
             }
         }
+        if of.faults {
+            println!("faults that struck: {:?}", nemesis.summary.faults);
+            println!("faults that had nothing to strike: {:?}", nemesis.summary.missed);
+        }
+
         let Run { cluster, load, mut summary, .. } = run;
         let lost = load.lost_leases();
         if lost > 0 {

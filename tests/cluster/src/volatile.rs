@@ -23,7 +23,10 @@ use self::{
     mount::{Mounted, Slowness},
     tree::Tree,
 };
-use crate::disk::Unmounter;
+use crate::{
+    disk::Unmounter,
+    injection::{Injection, Injections},
+};
 
 pub use tree::Lost;
 
@@ -46,6 +49,7 @@ pub struct Volatile {
     mount: PathBuf,
     shared: Arc<Shared>,
     rng: SmallRng,
+    pub(crate) injections: Injections,
     /// Dropped before the session, whose threads exit once the disk is unmounted.
     _unmounter: Unmounter,
     _session: BackgroundSession,
@@ -66,7 +70,8 @@ impl Volatile {
             .context("mount a file system in memory")?;
         let _unmounter = Unmounter::start(&mount)?;
         let rng = SmallRng::seed_from_u64(seed);
-        Ok(Volatile { mount, shared, rng, _unmounter, _session: session })
+        let injections = Injections::default();
+        Ok(Volatile { mount, shared, rng, injections, _unmounter, _session: session })
     }
 
     /// Returns the reason why this machine cannot mount such a disk, or `None` if it can.
@@ -94,24 +99,38 @@ impl Volatile {
         self.shared.tree().strict = true;
     }
 
-    /// Sets whether the disk is full.
-    pub fn fill(&self, full: bool) {
-        self.shared.tree().full = full;
+    /// Fills the disk. That strikes when a program is refused space, or asks how much is left.
+    pub fn fill(&self) -> Injection {
+        self.shared.tree().full.insert(self.begin("no space")).clone()
     }
 
-    /// Sets whether every sync fails and drops the data that it should have written.
-    pub fn fail(&self, failing: bool) {
-        self.shared.tree().failing = failing;
+    /// Makes every sync fail, and drop the data that it should have written.
+    pub fn fail(&self) -> Injection {
+        self.shared.tree().failing.insert(self.begin("failing syncs")).clone()
     }
 
     /// Delays every sync by `each`.
-    pub fn slow(&self, each: Duration) {
-        self.shared.slowness.set(each);
+    pub fn slow(&self, each: Duration) -> Injection {
+        let injection = self.begin("slow syncs");
+        self.shared.slowness.set(Some((each, injection.clone())));
+        injection
+    }
+
+    /// Removes all faults.
+    pub fn heal(&self) {
+        self.shared.slowness.set(None);
+        let mut tree = self.shared.tree();
+        tree.full = None;
+        tree.failing = None;
+    }
+
+    fn begin(&self, what: &str) -> Injection {
+        self.injections.begin(format!("{what} on {}", self.mount.display()))
     }
 }
 
 impl Drop for Volatile {
     fn drop(&mut self) {
-        self.slow(Duration::ZERO);
+        self.heal();
     }
 }

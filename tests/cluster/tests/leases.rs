@@ -10,7 +10,7 @@ use api::etcdserverpb as pb;
 use cluster::{
     cluster::{Cluster, Options, READY_LIMIT, patiently},
     connection::renewed_ttls,
-    network::Rule,
+    network::{Rule, links_among},
     requests::put_request,
 };
 use tokio::task::JoinSet;
@@ -48,11 +48,8 @@ fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
         ensure!(expected.contains(&ttl), "the lease was renewed for {ttl} s");
 
         cluster.member(old).pause()?;
-        let wire = cluster.network.wire()?;
-        let rule = Rule { delay: Duration::from_millis(250), ..Rule::default() };
-        for (a, b) in [(0, 1), (1, 2), (2, 0)] {
-            wire.set_both(a, b, rule);
-        }
+        let rule = Rule::Delay(Duration::from_millis(250));
+        cluster.network.wire()?.impair(links_among(0..3), rule);
         // The new leader restarts the TTL, and adds an election timeout. Some renewals are queued
         // at the old leader when it resumes, and others arrive before it learns of the new one.
         tokio::time::sleep(Duration::from_millis(4000)).await;

@@ -1,12 +1,13 @@
 //! Tests network faults, with each member in its own network namespace.
 
-use std::time::Duration;
+use std::{net::TcpStream, time::Duration};
 
 use anyhow::{Result, ensure};
 use cluster::{
     cluster::{Cluster, Options, READY_LIMIT},
-    network::Rule,
+    network::{Rule, links_among},
 };
+use rustix::net::sockopt::tcp_congestion;
 
 fn options(members: usize) -> Result<Options> {
     Ok(Options::under_test(members)?.wired())
@@ -41,10 +42,7 @@ fn a_leader_that_receives_no_messages_steps_down() -> Result<()> {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         cluster.put_patiently(old, "before", "value").await?;
         let others: Vec<usize> = (0..3).filter(|&slot| slot != old).collect();
-        let wire = cluster.network.wire()?;
-        for &from in &others {
-            wire.set(from, old, Rule { cut: true, ..Rule::default() });
-        }
+        cluster.network.wire()?.impair(others.iter().map(|&from| (from, old)), Rule::Cut);
         cluster.put_patiently(others[0], "during", "value").await?;
         cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;
@@ -81,19 +79,24 @@ fn a_partitioned_follower_does_not_disrupt_the_cluster_when_it_returns() -> Resu
 fn late_and_lost_packets_delay_and_lose_nothing() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let wire = cluster.network.wire()?;
-        let delay = Duration::from_millis(10);
-        let rule = Rule { loss: 0.05, delay, jitter: delay, cut: false };
-        for (a, b) in [(0, 1), (1, 2), (2, 0)] {
-            wire.set_both(a, b, rule);
-        }
+        wire.impair(links_among(0..3), Rule::Loss(0.05));
+        wire.impair(links_among(0..3), Rule::Jitter(Duration::from_millis(10)));
         for i in 0..20 {
             cluster.put_patiently(i % 3, &format!("key{i}"), "value").await?;
         }
         cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;
-        let (_, dropped) = cluster.network.wire()?.counts();
-        ensure!(dropped > 0, "no packet was lost");
         cluster.wait_equal(READY_LIMIT).await?;
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "needs network namespaces"]
+fn connections_use_cubic_whatever_the_host_uses() -> Result<()> {
+    Cluster::with(options(1)?, async |cluster| {
+        let stream = TcpStream::connect(cluster.network.client_endpoint(0))?;
+        assert_eq!(tcp_congestion(&stream)?, "cubic");
         Ok(())
     })
 }

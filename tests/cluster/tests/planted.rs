@@ -1,9 +1,11 @@
 //! Plants faults into the binary under test, and requires that the harness fails on each of them.
+//! It must also fail if one of its own faults does not strike.
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, patiently},
+    injection::Injection,
     ledger::Claim,
     process::{Signal, command, stdout_of},
     torture::{
@@ -88,4 +90,39 @@ fn a_segmentation_fault_after_a_disk_fault_fails() -> Result<()> {
     println!("{error}");
     ensure!(error.starts_with("a member crashed") && error.contains("SIGSEGV"), error);
     Ok(())
+}
+
+/// Requires that a test fails which injects a fault beside a member that is not running.
+fn fails_without_strike(
+    options: Options,
+    inject: fn(&mut Cluster) -> Result<Injection>,
+) -> Result<()> {
+    let result = Cluster::with(options, async |cluster| {
+        cluster.member(0).kill();
+        inject(cluster)
+    });
+    let error = result.err().context("a fault that never struck has passed")?;
+    ensure!(error.to_string().starts_with("an injected fault never struck"), error);
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs network namespaces"]
+fn a_partition_that_drops_no_packet_fails() -> Result<()> {
+    let options = Options::under_test(1)?.wired();
+    fails_without_strike(options, |cluster| Ok(cluster.network.wire()?.partition(&[0])))
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn a_failing_disk_that_fails_no_sync_fails() -> Result<()> {
+    let options = Options::under_test(1)?.volatile();
+    fails_without_strike(options, |cluster| cluster.member(0).break_disk(false))
+}
+
+#[test]
+#[ignore = "needs loop devices"]
+fn a_stalled_disk_that_blocks_no_thread_fails() -> Result<()> {
+    let options = Options::under_test(1)?.disks();
+    fails_without_strike(options, |cluster| cluster.member(0).freeze_disk())
 }

@@ -1,6 +1,11 @@
 //! Tests that acknowledged writes survive power losses, which drop unsynced data.
 
-use std::{fs::File, io::Write, os::unix::fs::FileExt, time::Instant};
+use std::{
+    fs::File,
+    io::Write,
+    os::unix::fs::FileExt,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, ensure};
 use api::etcdserverpb::DefragmentRequest;
@@ -14,6 +19,7 @@ use cluster::{
 #[ignore = "needs FUSE"]
 fn programs_see_their_writes_until_a_power_loss() -> Result<()> {
     let directory = tempfile::tempdir()?;
+    let mut has_lost_write = false;
     for seed in 0..10 {
         let mut disk = Volatile::make(directory.path(), &format!("disk{seed}"), seed)?;
         let path = disk.path().join("file");
@@ -30,17 +36,28 @@ fn programs_see_their_writes_until_a_power_loss() -> Result<()> {
         ensure!(lost.unsynced > 1, "{lost:?}");
         let left = std::fs::read(&path)?;
         ensure!(left == b"synced" || left == b"later!", "{left:?}");
+        has_lost_write |= left == b"synced";
 
-        disk.fill(true);
+        let full = disk.fill();
         let refused = std::fs::write(disk.path().join("more"), b"x").unwrap_err();
         ensure!(refused.kind() == std::io::ErrorKind::StorageFull, "{refused}");
-        disk.fill(false);
-        disk.fail(true);
+        ensure!(full.has_struck());
+        disk.heal();
+
+        let failing = disk.fail();
         let file = File::options().write(true).open(&path)?;
         file.write_all_at(b"x", 0)?;
-        ensure!(file.sync_all().is_err());
-        disk.fail(false);
+        ensure!(!failing.has_struck());
+        ensure!(file.sync_all().is_err() && failing.has_struck());
+        disk.heal();
+
+        let delay = Duration::from_millis(20);
+        let slow = disk.slow(delay);
+        let began = Instant::now();
+        file.sync_all()?;
+        ensure!(began.elapsed() >= delay && slow.has_struck());
     }
+    ensure!(has_lost_write, "no loss of power has dropped the unsynced write");
     Ok(())
 }
 
@@ -99,10 +116,10 @@ fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
         // With hard states between the entries, only the last write is repeated.
         let state = (seed < 5).then_some(HardState { term: 1, vote: 1, commit: 0 });
         log.save(state.as_ref(), &[entry(1)])?;
-        disk.fail(true);
+        disk.fail();
         ensure!(log.save(state.as_ref(), &[entry(2)]).is_err());
         drop(log);
-        disk.fail(false);
+        disk.heal();
 
         // A process that another test starts holds our lock until it executes its program.
         let deadline = Instant::now() + READY_LIMIT;

@@ -62,7 +62,7 @@ struct Arguments {
     etcd: Option<PathBuf>,
     /// Fails if the machine lacks network namespaces, FUSE, memory cgroups or etcd. A run of
     /// ordinary seeds with `--minutes` must also check every claim, and ends with the drills of
-    /// those that it has hardly checked.
+    /// those that it has hardly checked. With `--steps`, each of their actions must strike.
     #[arg(long)]
     strict: bool,
     /// Fails unless each of these claims was checked.
@@ -110,6 +110,9 @@ fn main() -> Result<ExitCode> {
     let Runner { tally, machine, .. } = runner;
     print!("{tally}{}", machine.untested);
     let mut missing = tally.missing(&arguments.require);
+    if arguments.strict {
+        missing.extend(tally.missed(&arguments.steps));
+    }
     missing.extend(floor.iter().flat_map(|floor| floor.shortfalls(&tally)));
     let unused =
         arguments.shortcuts.iter().filter(|it| it.is_on() && tally.shortcuts[it.name] == 0);

@@ -130,6 +130,19 @@ pub fn draw(faults: &[Fault], members: usize, rng: &mut SmallRng) -> Fault {
 }
 
 impl Fault {
+    pub(super) fn aims_at_leader(self) -> bool {
+        matches!(
+            self,
+            Fault::KillLeader
+                | Fault::PauseLeader
+                | Fault::FreezeLeader
+                | Fault::PowerLossLeader
+                | Fault::SlowSyncLeader
+                | Fault::IsolateLeader
+                | Fault::DeafLeader
+        )
+    }
+
     /// Returns whether the fault applies to a single member, and is not the same as another fault
     /// there.
     pub fn applies_to_single_member(self) -> bool {

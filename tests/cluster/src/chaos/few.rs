@@ -27,7 +27,6 @@ impl Nemesis<'_> {
             return Ok(());
         }
         if two && self.rng.random_bool(0.3) {
-            self.count(Fault::MoveLeader, "");
             return self.move_leader(cluster).await;
         }
         self.prepare_change(cluster)?;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
 use rand::{
     Rng, SeedableRng,
@@ -14,20 +14,25 @@ use tokio::task::JoinSet;
 use super::{
     Plan,
     fault::{self, Fault},
+    strikes::Pending,
     summary::Summary,
 };
 use crate::{
     binary::Kind,
-    cluster::Cluster,
+    cluster::{Cluster, Member},
+    injection::Injection,
     ledger::{Allowance, Cause, Claim, errors::Needs},
     load::{Clock, Load},
-    network::{CLIENT, Rule},
+    network::{CLIENT, Rule, Wire, links_among},
+    process::PATIENCE,
 };
 
 /// The interval at which the schedules are checked.
 const TICK: Duration = Duration::from_millis(100);
 /// How long a leadership transfer may take.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(10);
+/// How long a fault that is meant for the leader waits for an election.
+const ELECTION_LIMIT: Duration = Duration::from_secs(10);
 /// XORed with the plan's seed to seed the defragmentations.
 const DEFRAGMENTATION_SEED: u64 = 0x4755_6b65_6570;
 
@@ -38,6 +43,7 @@ pub(crate) struct Nemesis<'a> {
     pub(crate) summary: Summary,
     /// Whether a member that runs etcd is only killed when a disk fault or a pause picks it.
     pub(crate) spares_etcd: bool,
+    pub(super) pending: Vec<Pending>,
     process: Schedule,
     network: Schedule,
     operator: Instant,
@@ -74,6 +80,17 @@ fn longest(cluster: &Cluster, of_several: u64) -> u64 {
     if cluster.configured().len() == 1 { of_several.min(2500) } else { of_several }
 }
 
+/// Returns the leader if the fault is meant for it, and waits for an election that can succeed.
+async fn aimed_leader(cluster: &Cluster, fault: Fault) -> Option<usize> {
+    if !fault.aims_at_leader() {
+        return None;
+    }
+    match cluster.running().len() > cluster.configured().len() / 2 {
+        true => cluster.wait_leader(ELECTION_LIMIT).await.ok(),
+        false => cluster.leader().await,
+    }
+}
+
 impl<'a> Nemesis<'a> {
     pub(crate) fn new(plan: &'a Plan, clock: Clock) -> Nemesis<'a> {
         let mut rng = SmallRng::seed_from_u64(plan.seed);
@@ -91,6 +108,7 @@ impl<'a> Nemesis<'a> {
             clock,
             summary,
             spares_etcd: false,
+            pending: Vec::new(),
             process,
             network,
             operator,
@@ -126,8 +144,34 @@ impl<'a> Nemesis<'a> {
             }
             tokio::time::sleep(TICK).await;
         }
+
+        self.inject_untested(cluster).await?;
         self.summary.duration = began.elapsed();
         Ok(())
+    }
+
+    /// Injects single faults until one of each planned class has struck. What a short run draws
+    /// depends on its timing.
+    async fn inject_untested(&mut self, cluster: &mut Cluster) -> Result<()> {
+        let deadline = Instant::now() + 2 * PATIENCE;
+        loop {
+            self.heal_network(cluster)?;
+            self.heal_processes(cluster)?;
+            let Some(class) = self.untested_class() else { return Ok(()) };
+            ensure!(Instant::now() < deadline, "none of these faults has struck: {class:?}");
+
+            self.settle(cluster).await?;
+            let fault = fault::draw(class, cluster.configured().len(), &mut self.rng);
+            let due = if class == fault::NETWORK {
+                self.inject_network_fault(cluster, fault).await?;
+                self.network.due
+            } else {
+                self.inject_process_fault(cluster, fault).await?;
+                self.process.due
+            };
+            tokio::time::sleep_until(due.into()).await;
+            self.collect_crashes(cluster);
+        }
     }
 
     /// Heals the network and the disks, and makes every member run.
@@ -174,7 +218,7 @@ impl<'a> Nemesis<'a> {
         }
         let ended = cluster.configured().into_iter().any(|slot| {
             let member = cluster.member(slot);
-            !member.is_running() && !member.paused && !member.frozen
+            !member.is_running() && !member.paused && !member.is_frozen()
         });
         if ended && !self.process.active {
             self.process.active = true;
@@ -189,6 +233,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
+    /// Logs and counts an operator's action.
     pub(super) fn count(&mut self, fault: Fault, about: &str) {
         self.log(&format!("{fault} {about}"));
         *self.summary.faults.entry(fault).or_default() += 1;
@@ -218,72 +263,95 @@ impl<'a> Nemesis<'a> {
         cluster: &mut Cluster,
         fault: Fault,
     ) -> Result<()> {
-        let victims = self.victims(cluster, fault).await;
-        self.count(fault, &format!("{victims:?}"));
+        let leader = aimed_leader(cluster, fault).await;
+        let victims = self.victims(cluster, fault, leader);
+        self.log(&format!("{fault} {victims:?}"));
 
-        let is_pause = matches!(fault, Fault::Pause | Fault::PauseLeader | Fault::PauseMajority);
+        let mut injections = Vec::new();
         for slot in victims {
-            let member = cluster.member(slot);
-            let is_spared = self.spares_etcd && member.binary.kind == Kind::Etcd;
-            match fault {
-                _ if is_spared && (is_pause || fault::VOLATILE.contains(&fault)) => {
-                    member.kill();
-                    cluster.ledger.excuse(Allowance::EtcdSpared);
-                }
-                _ if is_pause => member.pause()?,
-                Fault::Freeze | Fault::FreezeLeader => member.freeze_disk()?,
-                Fault::Terminate => {
-                    if let Err(error) = member.terminate().await {
-                        self.summary.crashes.push(format!("{error:#}"));
-                    }
-                }
-                Fault::PowerLoss
-                | Fault::PowerLossLeader
-                | Fault::PowerLossMajority
-                | Fault::PowerLossAll => {
-                    let lost = member.lose_power()?;
-                    self.summary.unsynced += lost.unsynced;
-                    self.summary.lost += lost.lost;
-                }
-                Fault::FullDisk | Fault::FailSync => member.break_disk(fault == Fault::FullDisk)?,
-                Fault::SlowSync | Fault::SlowSyncLeader => {
-                    let each = Duration::from_millis(self.rng.random_range(20..600));
-                    member.slow_disk(each)?;
-                }
-                _ => member.kill(),
-            }
+            injections.push(self.afflict(cluster, fault, slot).await?);
         }
+        let has_target = leader.is_some() || !fault.aims_at_leader();
+        self.track(Pending { fault, injections, has_target });
+
         self.process.active = true;
         let hold = Duration::from_millis(self.rng.random_range(100..longest(cluster, 8000)));
         self.process.due = Instant::now() + hold;
         Ok(())
     }
 
-    async fn victims(&mut self, cluster: &mut Cluster, fault: Fault) -> Vec<usize> {
+    /// Applies a process or disk fault to one member.
+    async fn afflict(
+        &mut self,
+        cluster: &mut Cluster,
+        fault: Fault,
+        slot: usize,
+    ) -> Result<Injection> {
+        let member = cluster.member(slot);
+        let is_pause = matches!(fault, Fault::Pause | Fault::PauseLeader | Fault::PauseMajority);
+        let is_spared = self.spares_etcd && member.binary.kind == Kind::Etcd;
+        if is_spared && (is_pause || fault::VOLATILE.contains(&fault)) {
+            member.kill();
+            cluster.ledger.excuse(Allowance::EtcdSpared);
+            return Ok(Injection::new(fault.to_string()));
+        }
+
+        let injection = match fault {
+            Fault::FullDisk => return member.break_disk(true),
+            Fault::FailSync => member.break_disk(false)?,
+            Fault::Freeze | Fault::FreezeLeader => member.freeze_disk()?,
+            Fault::SlowSync | Fault::SlowSyncLeader => {
+                member.slow_disk(Duration::from_millis(self.rng.random_range(20..600)))?
+            }
+            _ => return self.signal(member, fault).await,
+        };
+        self.await_strike(cluster, &injection).await?;
+        Ok(injection)
+    }
+
+    /// Stops or ends a process, which strikes at once unless it has exited by itself.
+    async fn signal(&mut self, member: &mut Member, fault: Fault) -> Result<Injection> {
+        let has_struck = match fault {
+            Fault::Pause | Fault::PauseLeader | Fault::PauseMajority => {
+                member.pause().map(|()| true)?
+            }
+            Fault::Terminate => {
+                let stopped = member.terminate().await;
+                stopped.map_err(|error| self.summary.crashes.push(format!("{error:#}"))).is_ok()
+            }
+            _ => member.kill_if_alive(),
+        };
+        if fault::VOLATILE.contains(&fault) {
+            let lost = member.lose_power()?;
+            self.summary.unsynced += lost.unsynced;
+            self.summary.lost += lost.lost;
+        }
+
+        let injection = Injection::new(fault.to_string());
+        if has_struck {
+            injection.strike();
+        }
+        Ok(injection)
+    }
+
+    fn victims(&mut self, cluster: &Cluster, fault: Fault, leader: Option<usize>) -> Vec<usize> {
         let mut all = cluster.running();
         all.shuffle(&mut self.rng);
-        let leader = cluster.leader().await;
-        let one = match fault {
-            Fault::KillAll | Fault::PowerLossAll => return all,
+        match fault {
+            Fault::KillAll | Fault::PowerLossAll => all,
             Fault::KillMajority | Fault::PauseMajority | Fault::PowerLossMajority => {
                 all.truncate(all.len() / 2 + 1);
-                return all;
+                all
             }
-            Fault::KillLeader
-            | Fault::PauseLeader
-            | Fault::FreezeLeader
-            | Fault::PowerLossLeader
-            | Fault::SlowSyncLeader => leader.or(all.first().copied()),
-            _ => all.first().copied(),
-        };
-        one.into_iter().collect()
+            _ => Vec::from_iter(leader.or(all.first().copied())),
+        }
     }
 
     pub(crate) fn heal_processes(&mut self, cluster: &mut Cluster) -> Result<()> {
         for slot in cluster.configured() {
             let member = cluster.member(slot);
             member.heal_disk();
-            if member.frozen {
+            if member.is_frozen() {
                 member.thaw_disk()?;
             }
             if member.paused {
@@ -295,6 +363,7 @@ impl<'a> Nemesis<'a> {
         if self.process.active {
             self.log("processes run");
         }
+        self.conclude_healed(|fault| !fault::NETWORK.contains(fault));
         self.process.active = false;
         Ok(())
     }
@@ -317,76 +386,65 @@ impl<'a> Nemesis<'a> {
         fault: Fault,
     ) -> Result<()> {
         let mut all = cluster.configured();
-        let leader = cluster.leader().await;
+        let leader = aimed_leader(cluster, fault).await;
         all.shuffle(&mut self.rng);
-        let first = all[0];
-        let leader = leader.unwrap_or(first);
-        let wire = cluster.network.wire()?;
+        let victim = leader.unwrap_or(all[0]);
         cluster.ledger.begin(Cause::Network, 0);
-        let cut = Rule { cut: true, ..Rule::default() };
-        let about = match fault {
-            Fault::Isolate => {
-                wire.partition(&[first]);
-                format!("{first}")
-            }
-            Fault::IsolateLeader => {
-                wire.partition(&[leader]);
-                format!("{leader}")
-            }
-            Fault::Halves => {
-                let side = &all[..all.len() / 2];
-                wire.partition(side);
-                format!("{side:?}")
-            }
-            Fault::Mute => {
-                all.iter().filter(|&&to| to != first).for_each(|&to| wire.set(first, to, cut));
-                format!("{first}")
-            }
-            Fault::Deaf | Fault::DeafLeader => {
-                let deaf = if fault == Fault::Deaf { first } else { leader };
-                all.iter()
-                    .filter(|&&from| from != deaf)
-                    .for_each(|&from| wire.set(from, deaf, cut));
-                format!("{deaf}")
-            }
-            Fault::Ring => {
-                // With three members, one pair is cut. With five, each reaches its two neighbours.
-                let second = all[1];
-                for (i, &a) in all.iter().enumerate() {
-                    for (j, &b) in all.iter().enumerate() {
-                        let gap = (i + all.len() - j) % all.len();
-                        let pair =
-                            all.len() <= 3 && [a, b].contains(&first) && [a, b].contains(&second);
-                        if a != b && (pair || (all.len() > 3 && gap > 1 && gap < all.len() - 1)) {
-                            wire.set(a, b, cut);
-                        }
-                    }
-                }
-                format!("{all:?}")
-            }
-            Fault::Unplug => {
-                wire.unplug(first);
-                format!("{first}")
-            }
-            _ => {
-                let rule = if fault == Fault::Lossy {
-                    Rule { loss: self.rng.random_range(0.01..0.2), ..Rule::default() }
-                } else {
-                    let delay = Duration::from_millis(self.rng.random_range(5..150));
-                    Rule { delay, jitter: delay, ..Rule::default() }
-                };
-                for &a in &all {
-                    all.iter().for_each(|&b| wire.set(a, b, rule));
-                    wire.set_both(a, CLIENT, rule);
-                }
-                format!("{rule:?}")
-            }
-        };
-        self.count(fault, &about);
+        let injection = self.impair(cluster.network.wire()?, fault, victim, &all);
+
+        self.await_strike(cluster, &injection).await?;
+        let has_target = leader.is_some() || !fault.aims_at_leader();
+        self.track(Pending { fault, injections: vec![injection], has_target });
+
         self.network.active = true;
         let hold = Duration::from_millis(self.rng.random_range(500..longest(cluster, 10_000)));
         self.network.due = Instant::now() + hold;
         Ok(())
+    }
+
+    /// Applies a network fault to the links of `victim`, or to those between `all` members, which
+    /// are in a random order.
+    fn impair(&mut self, wire: &Wire, fault: Fault, victim: usize, all: &[usize]) -> Injection {
+        let peers = all.iter().copied().filter(|&peer| peer != victim);
+        let mut about = victim.to_string();
+        let injection = match fault {
+            Fault::Isolate | Fault::IsolateLeader => wire.partition(&[victim]),
+            Fault::Mute => wire.impair(peers.map(|peer| (victim, peer)), Rule::Cut),
+            Fault::Deaf | Fault::DeafLeader => {
+                wire.impair(peers.map(|peer| (peer, victim)), Rule::Cut)
+            }
+            Fault::Unplug => wire.unplug(victim),
+            Fault::Halves => {
+                let side = &all[..all.len() / 2];
+                about = format!("{side:?}");
+                wire.partition(side)
+            }
+            Fault::Ring => {
+                // With three members, one pair is cut. With five, each reaches its two neighbours.
+                let is_cut = |&(a, b): &(usize, usize)| match all.len() {
+                    ..=3 => a < 2 && b < 2,
+                    members => (2..members - 1).contains(&a.abs_diff(b)),
+                };
+                let cut = links_among(0..all.len()).filter(is_cut);
+                about = format!("{all:?}");
+                wire.impair(cut.map(|(a, b)| (all[a], all[b])), Rule::Cut)
+            }
+            _ => {
+                let rule = match fault {
+                    Fault::Lossy => Rule::Loss(self.rng.random_range(0.01..0.2)),
+                    _ => Rule::Jitter(Duration::from_millis(self.rng.random_range(5..150))),
+                };
+                about = format!("{rule:?}");
+                wire.impair(links_among(all.iter().copied().chain([CLIENT])), rule)
+            }
+        };
+
+        self.log(&format!("{fault} {about}"));
+        injection
+    }
+
+    pub(super) fn has_fault(&self) -> bool {
+        self.process.active || self.network.active
     }
 
     pub(super) fn has_network_fault(&self) -> bool {
@@ -399,6 +457,7 @@ impl<'a> Nemesis<'a> {
             cluster.ledger.end(&[Cause::Network], 0);
             self.log("network whole");
         }
+        self.conclude_healed(|fault| fault::NETWORK.contains(fault));
         self.network.active = false;
         Ok(())
     }
@@ -413,10 +472,10 @@ impl<'a> Nemesis<'a> {
 
     /// Moves the leadership or replaces a member, in a cluster of three or more.
     pub(crate) async fn operate(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
-        self.count(fault, "");
         if fault == Fault::MoveLeader {
             return self.move_leader(cluster).await;
         }
+        self.count(fault, "");
         self.prepare_change(cluster)?;
         let changed = match fault {
             Fault::Rotate => self.rotate(cluster).await,
@@ -430,11 +489,15 @@ impl<'a> Nemesis<'a> {
         let mut all = cluster.running();
         all.shuffle(&mut self.rng);
         let Some(&to) = all.first() else { return Ok(()) };
-        let moved = tokio::time::timeout(TRANSFER_LIMIT, cluster.move_leader(to));
+        let leads_already = cluster.leader().await == Some(to);
+        self.log(&format!("{} [{to}]", Fault::MoveLeader));
+
+        let moved = tokio::time::timeout(TRANSFER_LIMIT, cluster.move_leader(to)).await;
         // The ledger has the errors of its requests.
-        if moved.await.is_err() {
+        if moved.is_err() {
             cluster.ledger.judge_abandoned(to, TRANSFER_LIMIT);
         }
+        self.conclude(Fault::MoveLeader, matches!(moved, Ok(Ok(()))) && !leads_already);
         Ok(())
     }
 

@@ -16,7 +16,10 @@ pub struct Summary {
     pub voters: usize,
     /// How long faults were injected.
     pub duration: Duration,
+    /// The faults that have struck.
     pub faults: BTreeMap<Fault, usize>,
+    /// The faults that have had nothing to strike.
+    pub missed: BTreeMap<Fault, usize>,
     /// The deviations that were let pass.
     pub excuses: BTreeMap<Allowance, usize>,
     /// File system changes that were unsynced at a power loss.
@@ -44,6 +47,10 @@ impl fmt::Display for Summary {
         let faults: usize = self.faults.values().sum();
         writeln!(f, "faults: {faults}")?;
         for (fault, count) in &self.faults {
+            writeln!(f, "  {fault:<24} {count}")?;
+        }
+        writeln!(f, "had nothing to strike:")?;
+        for (fault, count) in &self.missed {
             writeln!(f, "  {fault:<24} {count}")?;
         }
         writeln!(f, "excused:")?;

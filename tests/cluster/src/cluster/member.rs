@@ -1,7 +1,7 @@
 //! Launches the members of tests: the flags, data directory, disk and process of one member.
 
 use std::{
-    os::unix::process::CommandExt,
+    os::unix::process::{CommandExt, ExitStatusExt},
     path::{Path, PathBuf},
     process::ExitStatus,
     sync::Arc,
@@ -15,6 +15,7 @@ use crate::{
     binary::{Binary, Kind},
     cgroup::Cgroup,
     disk::Disk,
+    injection::{Injection, Injections},
     ledger::{Cause, Ledger},
     network::{Namespace, Network},
     process::{self, Process, Signal, stopped_gracefully},
@@ -65,7 +66,9 @@ pub struct Member {
     pub(super) disk: Option<Disk>,
     /// The in-memory alternative to `disk`. Also dropped after the process.
     pub(super) volatile: Option<Volatile>,
-    pub frozen: bool,
+    /// The stall of `disk`, while it lasts.
+    freeze: Option<Injection>,
+    pub(crate) injections: Injections,
     ledger: Ledger,
     conduct: Conduct,
 }
@@ -106,7 +109,8 @@ impl Member {
             namespace: network.namespace(slot),
             disk: None,
             volatile: None,
-            frozen: false,
+            freeze: None,
+            injections: Injections::default(),
             conduct: Conduct::new(slot, log_path(directory, slot), ledger.clone()),
             ledger,
         }
@@ -192,32 +196,32 @@ impl Member {
     /// Simulates a power loss: kills the process, and drops some or all of the unsynced data.
     pub fn lose_power(&mut self) -> Result<Lost> {
         self.kill();
-        Ok(self.volatile()?.lose_power())
+        let lost = self.volatile()?.lose_power();
+        self.ledger.note(match lost.lost {
+            0 => "a loss of power dropped no data",
+            _ => "a loss of power dropped unsynced data",
+        });
+        Ok(lost)
     }
 
     /// Fills the disk if `full` is set, and otherwise makes every sync fail. The process may then
     /// exit.
-    pub fn break_disk(&mut self, full: bool) -> Result<()> {
+    pub fn break_disk(&mut self, full: bool) -> Result<Injection> {
         self.begin(if full { Cause::FullDisk } else { Cause::FailingDisk });
         let disk = self.volatile()?;
-        disk.fill(full);
-        disk.fail(!full);
-        Ok(())
+        Ok(if full { disk.fill() } else { disk.fail() })
     }
 
     /// Delays every sync by `each`.
-    pub fn slow_disk(&mut self, each: Duration) -> Result<()> {
+    pub fn slow_disk(&mut self, each: Duration) -> Result<Injection> {
         self.begin(Cause::SlowDisk);
-        self.volatile()?.slow(each);
-        Ok(())
+        Ok(self.volatile()?.slow(each))
     }
 
     /// Undoes [`Member::break_disk`] and [`Member::slow_disk`].
     pub fn heal_disk(&mut self) {
         if let Some(disk) = &self.volatile {
-            disk.fill(false);
-            disk.fail(false);
-            disk.slow(Duration::ZERO);
+            disk.heal();
         }
         self.end(&[Cause::FullDisk, Cause::FailingDisk, Cause::SlowDisk]);
     }
@@ -268,7 +272,7 @@ impl Member {
     /// Returns whether the process has been started, and has not been stopped, paused or frozen by
     /// the test.
     pub fn is_running(&self) -> bool {
-        self.process.is_some() && !self.paused && !self.frozen
+        self.process.is_some() && !self.paused && !self.is_frozen()
     }
 
     pub fn pid(&self) -> Option<u32> {
@@ -320,33 +324,59 @@ impl Member {
     }
 
     /// Stalls its disk, so that every write and sync blocks.
-    pub fn freeze_disk(&mut self) -> Result<()> {
+    pub fn freeze_disk(&mut self) -> Result<Injection> {
         self.disk.as_ref().context("the member has no disk of its own")?.freeze()?;
         self.begin(Cause::SlowDisk);
-        self.frozen = true;
-        Ok(())
+        let injection = self.injections.begin(format!("a stall of the disk of {}", self.name()));
+        Ok(self.freeze.insert(injection).clone())
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        self.freeze.is_some()
+    }
+
+    /// Records that the stall of its disk has struck, if a thread is blocked. Such a thread stays
+    /// blocked until the thaw.
+    pub(crate) fn observe_freeze(&self) {
+        if let (Some(freeze), Some(process)) = (&self.freeze, &self.process)
+            && process.waits_for_thaw()
+        {
+            freeze.strike();
+        }
+    }
+
+    pub(super) fn ensure_faults_struck(&self) -> Result<()> {
+        self.observe_freeze();
+        self.injections.ensure_struck()?;
+        self.volatile.iter().try_for_each(|disk| disk.injections.ensure_struck())
     }
 
     pub fn thaw_disk(&mut self) -> Result<()> {
         self.end(&[Cause::SlowDisk]);
-        self.frozen = false;
+        self.observe_freeze();
+        self.freeze = None;
         self.disk.as_ref().context("the member has no disk of its own")?.thaw()
     }
 
     pub fn kill(&mut self) {
+        self.kill_if_alive();
+    }
+
+    /// Returns whether it had a process, and that has died of the signal.
+    pub(crate) fn kill_if_alive(&mut self) -> bool {
         self.begin(Cause::Down);
-        if self.frozen {
+        if self.is_frozen() {
             // A process that is blocked on a frozen disk cannot be killed.
             let _ = self.thaw_disk();
         }
 
         // The kill must not hide that the process has ended by itself.
         self.reap();
-        if let Some(process) = &mut self.process {
-            process.kill();
-            let status = process.wait_blocking().expect("a child can be waited for");
-            self.ended(status, Some(Signal::KILL));
-        }
+        let Some(process) = &mut self.process else { return false };
+        process.kill();
+        let status = process.wait_blocking().expect("a child can be waited for");
+        self.ended(status, Some(Signal::KILL));
+        status.signal() == Some(Signal::KILL.as_raw())
     }
 
     /// Clears the process if it has exited, so that the member can be started again.

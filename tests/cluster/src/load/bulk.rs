@@ -143,7 +143,9 @@ async fn read_and_delete(shared: &Shared, client: &mut Client) {
     };
     let release = async {
         idle(shared, rng.random_range(SLOW_MS)).await;
-        throttles.iter().for_each(Throttle::release);
+        let slow = throttles.iter().zip(paces).filter(|(_, pace)| *pace != Pace::Prompt);
+        let outcomes = slow.map(|(throttle, _)| throttle.release().is_ok());
+        shared.slow_clients.lock().expect("no client panics").extend(outcomes);
     };
 
     let invoked = shared.clock.now();
@@ -155,6 +157,8 @@ async fn read_and_delete(shared: &Shared, client: &mut Client) {
         shared.failed(slot, watch_needs, invoked, status);
     }
 
+    let paged = whole_responses(&read) + whole_responses(&deleted);
+    shared.paged.fetch_add(paged as u64, Ordering::Relaxed);
     join(&mut client.history, read);
     join(&mut client.history, deleted);
     client.history.watches.push(record);

@@ -26,6 +26,12 @@ impl Load {
         ledger.checked(Claim::Requests, completed as usize);
         ledger.checked(Claim::Compaction, self.shared.compacted.load(Ordering::Relaxed) as usize);
         ledger.excuse_many(Allowance::UnansweredWrite, pending as usize);
+        for has_struck in self.shared.slow_clients.lock().expect("no client panics").iter() {
+            ledger.note(match has_struck {
+                true => "a slow client held back a response",
+                false => "a slow client had nothing to strike",
+            });
+        }
 
         for failed in self.shared.failures().iter() {
             // Clients also try the slots that have no member.

@@ -1,5 +1,5 @@
-//! Forwards packets between the TUN devices of a wired network, with a fault rule for each pair of
-//! slots and direction.
+//! Forwards packets between the TUN devices of a wired network, and drops or delays those on
+//! impaired links.
 
 use std::{
     cmp::Reverse,
@@ -20,32 +20,72 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{CLIENT, SLOTS};
+use crate::injection::{Injection, Injections};
 
-/// The faults on the link from one slot to another.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Rule {
-    /// Drops all packets.
-    pub cut: bool,
-    /// The probability that a packet is dropped.
-    pub loss: f64,
-    /// The minimum delay of each packet.
-    pub delay: Duration,
-    /// The maximum of an additional random delay, which reorders packets.
-    pub jitter: Duration,
+/// What a fault does to the packets on its links.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Rule {
+    /// Drops all of them.
+    Cut,
+    /// Drops each with this probability.
+    Loss(f64),
+    Delay(Duration),
+    /// Delays each by a random time between this and twice as much, which reorders them.
+    Jitter(Duration),
 }
 
-type Rules = [[Rule; SLOTS + 1]; SLOTS + 1];
+/// The direction from one slot to another.
+type Link = (usize, usize);
+
+/// Returns both directions between all pairs of these slots.
+pub fn links_among(slots: impl IntoIterator<Item = usize>) -> impl Iterator<Item = Link> {
+    let slots = Vec::from_iter(slots);
+    let pairs = slots.iter().flat_map(|&from| slots.iter().map(move |&to| (from, to)));
+    Vec::from_iter(pairs.filter(|(from, to)| from != to)).into_iter()
+}
+
+struct Impairment {
+    links: Vec<Link>,
+    rule: Rule,
+    injection: Injection,
+}
+
+#[derive(Default)]
+struct Rules {
+    faults: Vec<Impairment>,
+    /// The delay between all members, which outlasts the healing of faults.
+    distance: Option<Impairment>,
+}
+
+impl Rules {
+    /// Applies all rules of a link to a packet. Returns its delay, or `None` if it is dropped.
+    fn apply(&self, link: Link, rng: &mut SmallRng) -> Option<Duration> {
+        let mut delay = Duration::ZERO;
+        let mut is_dropped = false;
+        let all = self.faults.iter().chain(&self.distance);
+        for impairment in all.filter(|it| it.links.contains(&link)) {
+            match impairment.rule {
+                Rule::Loss(probability) if !rng.random_bool(probability) => continue,
+                Rule::Delay(Duration::ZERO) | Rule::Jitter(Duration::ZERO) => continue,
+                Rule::Cut | Rule::Loss(_) => is_dropped = true,
+                Rule::Delay(fixed) => delay += fixed,
+                Rule::Jitter(least) => delay += least + least.mul_f64(rng.random()),
+            }
+            impairment.injection.strike();
+        }
+        (!is_dropped).then_some(delay)
+    }
+}
 
 /// Forwards packets until it is dropped.
 pub struct Wire {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
+    pub(crate) injections: Injections,
 }
 
 struct Shared {
     rules: RwLock<Rules>,
-    /// The delay of every packet between two members, in milliseconds. It is no fault.
-    distance_ms: AtomicU64,
     /// The TUN device of each slot.
     devices: Vec<Option<File>>,
     late: Mutex<BinaryHeap<Reverse<Late>>>,
@@ -80,7 +120,6 @@ impl Wire {
         }
         let shared = Arc::new(Shared {
             rules: RwLock::new(Rules::default()),
-            distance_ms: AtomicU64::new(0),
             devices,
             late: Mutex::default(),
             late_arrived: Condvar::new(),
@@ -98,57 +137,52 @@ impl Wire {
         let timer = shared.clone();
         let thread = std::thread::Builder::new().name("wire-late".into());
         threads.push(thread.spawn(move || timer.deliver_late())?);
-        Ok(Wire { shared, threads })
+        Ok(Wire { shared, threads, injections: Injections::default() })
     }
 
     /// Puts the members this far from each other, in each direction. Clients stay next to them all.
-    pub fn set_distance_ms(&self, distance_ms: u64) {
-        self.shared.distance_ms.store(distance_ms, Ordering::Relaxed);
+    pub fn set_distance_ms(&self, distance_ms: u64) -> Option<Injection> {
+        let rule = Rule::Delay(Duration::from_millis(distance_ms));
+        let distance = (distance_ms > 0).then(|| self.begin(links_among(0..SLOTS).collect(), rule));
+        let injection = distance.as_ref().map(|it| it.injection.clone());
+        self.change(|rules| rules.distance = distance);
+        injection
     }
 
-    /// Sets the rule for packets from one slot to another.
-    pub fn set(&self, from: usize, to: usize, rule: Rule) {
-        self.change(|rules| rules[from][to] = rule);
-    }
-
-    /// Sets the same rule for both directions between two slots.
-    pub fn set_both(&self, a: usize, b: usize, rule: Rule) {
-        self.change(|rules| {
-            rules[a][b] = rule;
-            rules[b][a] = rule;
-        });
+    /// Adds a fault, which strikes when it drops or delays a packet on any of its links.
+    pub fn impair(&self, links: impl IntoIterator<Item = Link>, rule: Rule) -> Injection {
+        let fault = self.begin(Vec::from_iter(links), rule);
+        let injection = fault.injection.clone();
+        self.change(|rules| rules.faults.push(fault));
+        injection
     }
 
     /// Cuts the members in `side` off from the others. Clients still reach all members.
-    pub fn partition(&self, side: &[usize]) {
-        self.change(|rules| {
-            for (a, from) in rules.iter_mut().enumerate().take(SLOTS) {
-                for (b, rule) in from.iter_mut().enumerate().take(SLOTS) {
-                    rule.cut |= side.contains(&a) != side.contains(&b);
-                }
-            }
-        });
+    pub fn partition(&self, side: &[usize]) -> Injection {
+        let crosses = |(from, to): &Link| side.contains(from) != side.contains(to);
+        self.impair(links_among(0..SLOTS).filter(crosses), Rule::Cut)
+    }
+
+    /// Cuts a slot off from everything, including the clients.
+    pub fn unplug(&self, place: usize) -> Injection {
+        let touches = |&(from, to): &Link| from == place || to == place;
+        self.impair(links_among(0..=CLIENT).filter(touches), Rule::Cut)
     }
 
     /// Removes all faults.
     pub fn heal(&self) {
-        self.change(|rules| *rules = Rules::default());
-    }
-
-    /// Cuts a slot off from everything, including the clients.
-    pub fn unplug(&self, place: usize) {
-        self.change(|rules| {
-            for other in (0..=CLIENT).filter(|&other| other != place) {
-                rules[place][other].cut = true;
-                rules[other][place].cut = true;
-            }
-        });
+        self.change(|rules| rules.faults.clear());
     }
 
     /// Returns the numbers of delivered and dropped packets so far.
     pub fn counts(&self) -> (u64, u64) {
         let Shared { carried, dropped, .. } = &*self.shared;
         (carried.load(Ordering::Relaxed), dropped.load(Ordering::Relaxed))
+    }
+
+    fn begin(&self, links: Vec<Link>, rule: Rule) -> Impairment {
+        let injection = self.injections.begin(format!("{rule:?} on the links {links:?}"));
+        Impairment { links, rule, injection }
     }
 
     fn change(&self, change: impl FnOnce(&mut Rules)) {
@@ -182,22 +216,20 @@ impl Shared {
             let packet = &packet[..length];
             let Some(to) = destination(packet) else { continue };
             let rules = self.rules.read().unwrap_or_else(PoisonError::into_inner);
-            let mut rule = rules[from][to];
+            let delay = rules.apply((from, to), &mut rng);
             drop(rules);
-            if from != CLIENT && to != CLIENT {
-                rule.delay += Duration::from_millis(self.distance_ms.load(Ordering::Relaxed));
+
+            match delay {
+                None => {
+                    self.dropped.fetch_add(1, Ordering::Relaxed);
+                }
+                Some(Duration::ZERO) => self.deliver(to, packet),
+                Some(delay) => {
+                    let due = Instant::now() + delay;
+                    sequence += 1;
+                    self.keep(Late { due, sequence, to, packet: packet.to_vec() });
+                }
             }
-            if rule.cut || (rule.loss > 0.0 && rng.random_bool(rule.loss.min(1.0))) {
-                self.dropped.fetch_add(1, Ordering::Relaxed);
-                continue;
-            }
-            if rule.delay.is_zero() && rule.jitter.is_zero() {
-                self.deliver(to, packet);
-                continue;
-            }
-            let due = Instant::now() + rule.delay + rule.jitter.mul_f64(rng.random());
-            sequence += 1;
-            self.keep(Late { due, sequence, to, packet: packet.to_vec() });
         }
     }
 
@@ -265,6 +297,25 @@ fn destination(packet: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rule_strikes_only_by_dropping_or_delaying_a_packet_on_its_links() {
+        let outcome = |rule, link| {
+            let injection = Injection::new("a rule");
+            let fault = Impairment { links: vec![(0, 1)], rule, injection: injection.clone() };
+            let rules = Rules { faults: vec![fault], distance: None };
+            let delay = rules.apply(link, &mut SmallRng::seed_from_u64(1));
+            (delay, injection.has_struck())
+        };
+        let untouched = (Some(Duration::ZERO), false);
+
+        assert_eq!(outcome(Rule::Cut, (0, 1)), (None, true));
+        assert_eq!(outcome(Rule::Cut, (1, 0)), untouched);
+        assert_eq!(outcome(Rule::Loss(1.0), (0, 1)), (None, true));
+        assert_eq!(outcome(Rule::Loss(0.0), (0, 1)), untouched);
+        assert_eq!(outcome(Rule::Delay(POLL), (0, 1)), (Some(POLL), true));
+        assert_eq!(outcome(Rule::Delay(Duration::ZERO), (0, 1)), untouched);
+    }
 
     #[test]
     fn packets_are_routed_by_destination_address() {

@@ -119,7 +119,8 @@ impl Run<'_> {
     /// Requests a defragmentation, and returns at that moment or with the response.
     async fn defragment_until(&mut self, slot: usize, moment: Moment) -> Result<()> {
         if self.scenario.config.volatile {
-            self.cluster.member(slot).slow_disk(SYNC_DELAY)?;
+            // This only widens the moment. The files show whether the crash has hit it.
+            self.cluster.member(slot).slow_disk(SYNC_DELAY)?.allow_miss();
         }
         let file = self.backend_file(slot);
         let inode = fs::metadata(&file)?.ino();
@@ -158,7 +159,7 @@ impl Run<'_> {
         if self.scenario.config.volatile {
             // A kill waits for the sync in progress, which must not make the rename durable.
             member.pause()?;
-            member.break_disk(false)?;
+            member.break_disk(false)?.allow_miss();
         }
         member.kill();
         member.heal_disk();

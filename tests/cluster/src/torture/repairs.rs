@@ -15,8 +15,9 @@ use crate::{
 };
 
 impl Run<'_> {
-    /// Corrupts a value in one member's WAL or backend, and has the member repaired.
-    pub(super) async fn corrupt(&mut self, in_wal: bool) -> Result<()> {
+    /// Corrupts a value in one member's WAL or backend, and has the member repaired. Returns
+    /// whether its files had that value.
+    pub(super) async fn corrupt(&mut self, in_wal: bool) -> Result<bool> {
         // A rebuild needs a peer that runs oxetcd, unless etcd is 3.6 or later.
         if self.members_of(Kind::Oxetcd).len() < 2 {
             self.take_over(0).await?;
@@ -24,14 +25,15 @@ impl Run<'_> {
         let ours = self.members_of(Kind::Oxetcd);
         let slot = self.pick(&ours);
         let old = until(async || self.cluster.id_of(slot).await, PATIENCE).await?;
-        if self.stop_and_corrupt(slot, in_wal).await? {
+        let has_struck = self.stop_and_corrupt(slot, in_wal).await?;
+        if has_struck {
             // A repair can take the member out of the cluster for a while.
             self.may_be_newer |= self.version_holders() == [slot];
             self.repair(slot, old, in_wal).await.context(Claim::Repair)?;
             self.tally.held(Claim::Repair);
         }
         self.cluster.member(slot).end(&[Cause::Corruption]);
-        Ok(())
+        Ok(has_struck)
     }
 
     /// Stops a member, and flips a bit of a new value. Returns whether its files had that value.
@@ -44,9 +46,11 @@ impl Run<'_> {
         }
         let member = self.cluster.member(slot);
         member.terminate().await?;
-        if corruption::flip_marker(member, &marker, in_wal)? == 0 {
+        let flip = corruption::flip_marker(member, &marker, in_wal)?;
+        if !flip.has_struck() {
             let may_lack = in_wal && self.scenario.config.short_log;
             ensure!(may_lack, "the files of slot {slot} lack {marker} after an orderly stop");
+            flip.allow_miss();
             self.excuse(Allowance::ValueNotInWal);
             return Ok(false);
         }

@@ -23,8 +23,8 @@ use crate::{
         fault::{self, Fault},
         nemesis::Nemesis,
     },
-    cluster::{Cluster, Output},
-    judgement::Evidence,
+    cluster::{Cluster, Output, until},
+    judgement::{Evidence, LAST_REQUESTS},
     ledger::{Allowance, Claim},
     load::{self, Clock, Load},
 };
@@ -142,6 +142,8 @@ impl<'a> Run<'a> {
         self.idle(500..2500).await;
         self.sample_backup().await?;
 
+        let before = self.nemesis.summary.faults.clone();
+        let mut faults = Vec::new();
         let mut is_disturbed = false;
         for &action in &step.actions {
             if !self.applies(action) {
@@ -149,15 +151,25 @@ impl<'a> Run<'a> {
                 continue;
             }
             match action {
-                Action::Fault(fault) => is_disturbed |= self.fault(fault).await?,
-                Action::Drill(drill) => self.drill(drill).await?,
+                Action::Fault(fault) => {
+                    is_disturbed |= self.fault(fault).await?;
+                    faults.push(fault);
+                }
+                Action::Drill(drill) => {
+                    let has_struck = self.drill(drill).await?;
+                    self.tally.count(action, has_struck);
+                }
             }
-            *self.tally.actions.entry(action.to_string()).or_default() += 1;
         }
+
         if is_disturbed {
             self.idle(200..5000).await;
         }
         self.settle().await?;
+        for fault in faults {
+            let has_struck = self.nemesis.summary.faults.get(&fault) > before.get(&fault);
+            self.tally.count(Action::Fault(fault), has_struck);
+        }
         self.check_copies().await
     }
 
@@ -218,14 +230,16 @@ impl<'a> Run<'a> {
         }
     }
 
-    async fn drill(&mut self, drill: Drill) -> Result<()> {
+    /// Carries out a drill. Returns false if its fault has had nothing to strike.
+    async fn drill(&mut self, drill: Drill) -> Result<bool> {
         if !matches!(drill, Drill::Compact | Drill::Doctor | Drill::TestRestore | Drill::Swap) {
             self.settle().await?;
         }
         if SWAPS.contains(&drill) {
             self.make_reversible().await?;
         }
-        match drill {
+
+        let done = match drill {
             Drill::Compact => {
                 let slot = self.pick(&self.cluster.configured());
                 let physical = self.chance(0.5);
@@ -235,7 +249,7 @@ impl<'a> Run<'a> {
             Drill::TestRestore => self.check_backup().await,
             Drill::RestorePoints => self.restore_points().await,
             Drill::CorruptBackend | Drill::CorruptWal => {
-                self.corrupt(drill == Drill::CorruptWal).await
+                return self.corrupt(drill == Drill::CorruptWal).await;
             }
             Drill::Export => self.export().await,
             Drill::Takeover => self.take_over(0).await,
@@ -248,7 +262,7 @@ impl<'a> Run<'a> {
             Drill::ConcurrentChanges => self.change_concurrently().await,
             Drill::CrashAfterChanges => self.crash_after_changes().await,
             Drill::CrashAfterWrite => self.crash_after_write().await,
-            Drill::SlowLeader => self.slow_leader().await,
+            Drill::SlowLeader => return self.slow_leader().await,
             Drill::ConvertPages => self.convert_pages().await,
             Drill::Swap => self.swap_at_random().await,
             Drill::SwapInRenewal => self.swap_in_renewal().await,
@@ -258,7 +272,8 @@ impl<'a> Run<'a> {
             Drill::SwapCorrupt => self.swap_corrupt().await,
             Drill::SwapAfterFullDisk => self.swap_after_full_disk().await,
             Drill::Finalize => self.finalize().await,
-        }
+        };
+        done.map(|()| true)
     }
 
     /// Waits until the doctor and the backup report health, checks their claims, lets the load
@@ -278,8 +293,13 @@ impl<'a> Run<'a> {
             if self.members_of(Kind::Etcd).is_empty() {
                 self.nemesis.defragment(self.cluster);
             }
-            tokio::time::sleep(CALM).await;
+            tokio::time::sleep(CALM - LAST_REQUESTS).await;
         }
+        if self.scenario.config.paging && self.tally.checks(Claim::Paging) == 0 {
+            let has_paged = async || self.load().has_paged().then_some(()).context("none arrives");
+            until(has_paged, PATIENCE).await.context("wait for a whole large response")?;
+        }
+
         self.close_epoch().await?;
         for slot in self.cluster.configured() {
             let status =

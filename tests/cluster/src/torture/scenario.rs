@@ -115,7 +115,11 @@ impl Scenario {
             let mut run = start.await.context("the start has stalled")??;
             // Aging would take thousands of these round trips.
             if self.config.distant {
-                run.cluster.network.wire()?.set_distance_ms(DISTANCE_MS);
+                let distance = run.cluster.network.wire()?.set_distance_ms(DISTANCE_MS);
+                // A single member has a peer only if a step adds one.
+                if let Some(distance) = distance.filter(|_| self.config.members == 1) {
+                    distance.allow_miss();
+                }
             }
 
             for step in steps {

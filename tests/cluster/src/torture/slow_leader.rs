@@ -12,11 +12,11 @@ const DURATION: Duration = Duration::from_secs(10);
 
 impl Run<'_> {
     /// The pauses continue after a replacement, so that the former leader learns of it late.
-    pub(super) async fn slow_leader(&mut self) -> Result<()> {
+    /// Returns false if etcd leads, which is not paused.
+    pub(super) async fn slow_leader(&mut self) -> Result<bool> {
         let leader = self.cluster.wait_leader(PATIENCE).await?;
         if self.cluster.member(leader).binary.kind == Kind::Etcd {
-            self.tally.note("slow-leader did not apply, because etcd led");
-            return Ok(());
+            return Ok(false);
         }
 
         self.nemesis.log(&format!("slow leader {leader}"));
@@ -34,6 +34,6 @@ impl Run<'_> {
         } else {
             "a slow leader was replaced"
         });
-        Ok(())
+        Ok(true)
     }
 }

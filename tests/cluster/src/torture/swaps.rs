@@ -229,12 +229,12 @@ impl Run<'_> {
     pub(super) async fn swap_after_full_disk(&mut self) -> Result<()> {
         self.take_over(0).await?;
         let slot = self.pick(&self.cluster.configured());
-        self.cluster.member(slot).break_disk(true)?;
+        let full = self.cluster.member(slot).break_disk(true)?;
         let deadline = Instant::now() + PATIENCE;
         while self.cluster.member(slot).ensure_alive().is_ok()
-            && self.claims(slot).await.unwrap_or(true)
+            && (self.claims(slot).await.unwrap_or(true) || !full.has_struck())
         {
-            ensure!(Instant::now() < deadline, "slot {slot} offers a swap on a full disk");
+            ensure!(Instant::now() < deadline, "slot {slot} does not react to its full disk");
             sleep(PAUSE).await;
         }
         self.idle(0..2000).await;
@@ -274,7 +274,7 @@ impl Run<'_> {
             self.export().await?;
         }
         // A member gives up `db` while its disk is full.
-        if self.nemesis.summary.faults.contains_key(&Fault::FullDisk) {
+        if self.nemesis.has_injected(Fault::FullDisk) {
             self.settle().await?;
             self.await_claims().await?;
         }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use clap::ValueEnum;
 
+use super::schedule::{Action, Step};
 use crate::ledger::{Allowance, Claim, Counts, Ground, name};
 
 /// The counts of one or more seeds.
@@ -11,7 +12,7 @@ use crate::ledger::{Allowance, Claim, Counts, Ground, name};
 pub struct Tally {
     /// Seeds that passed.
     pub seeds: usize,
-    /// Actions that were carried out, by name.
+    /// Actions that were carried out and have struck, by name.
     pub actions: BTreeMap<String, usize>,
     /// Claims that were made and held.
     pub claims: BTreeMap<Claim, usize>,
@@ -52,7 +53,24 @@ impl Tally {
         for (allowance, count) in counts.excuses {
             *self.excuses.entry(allowance).or_default() += count;
         }
+        for (what, count) in counts.notes {
+            *self.notes.entry(what.to_owned()).or_default() += count;
+        }
         self.longest_recovery = self.longest_recovery.max(counts.longest_recovery);
+    }
+
+    pub(super) fn count(&mut self, action: Action, has_struck: bool) {
+        match has_struck {
+            true => *self.actions.entry(action.to_string()).or_default() += 1,
+            false => self.note(&format!("{action} had nothing to strike")),
+        }
+    }
+
+    /// Describes the actions of these steps that have never applied to the cluster and struck.
+    pub fn missed(&self, steps: &[Step]) -> Vec<String> {
+        let names = steps.iter().flat_map(|step| &step.actions).map(Action::to_string);
+        let missed = names.filter(|name| !self.actions.contains_key(name));
+        missed.map(|name| format!("the action {name} never struck")).collect()
     }
 
     pub(super) fn note(&mut self, what: &str) {
@@ -111,6 +129,15 @@ impl fmt::Display for Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_action_that_had_nothing_to_strike_is_missed() {
+        let step: Step = "isolate+full-disk".parse().unwrap();
+        let mut tally = Tally::default();
+        tally.count(step.actions[0], true);
+        tally.count(step.actions[1], false);
+        assert_eq!(tally.missed(&[step]), ["the action full-disk never struck"]);
+    }
 
     #[test]
     fn a_run_that_tested_nothing_is_not_a_success() {

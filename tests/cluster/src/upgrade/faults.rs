@@ -68,7 +68,10 @@ impl Run<'_> {
             let is_hit = if fault == Fault::IsolateLeader {
                 let leads = self.cluster.leader().await == Some(leader);
                 nemesis.log(&format!("{fault} {leader}"));
-                self.cluster.network.wire()?.partition(&[leader]);
+                let partition = self.cluster.network.wire()?.partition(&[leader]);
+                if !leads {
+                    partition.allow_miss();
+                }
                 leads
             } else {
                 nemesis.inject_process_fault(self.cluster, fault).await?;
@@ -114,6 +117,7 @@ impl Run<'_> {
         nemesis.collect_crashes(self.cluster);
         self.summary.faults.append(&mut nemesis.summary.crashes);
         self.cluster.network.wire()?.heal();
+        nemesis.heal_network(self.cluster)?;
         nemesis.heal_processes(self.cluster)?;
         self.cluster.wait_ready(READY_LIMIT).await?;
         self.cluster.wait_equal_at(self.load.newest(), READY_LIMIT).await

@@ -160,8 +160,7 @@ impl Run<'_> {
         if harm == Harm::LostVolume {
             member.wipe()?;
         } else {
-            let flips = corruption::flip_marker(member, &marker, harm == Harm::CorruptWal)?;
-            ensure!(flips > 0, "the files of member {slot} lack {marker}");
+            corruption::flip_marker(member, &marker, harm == Harm::CorruptWal)?.ensure_struck()?;
         }
         Ok(id)
     }

@@ -6,10 +6,7 @@
 
 use std::{
     ffi::OsStr,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, SystemTime},
 };
 
@@ -22,8 +19,9 @@ use fuser::{
 use super::{
     Shared,
     content::PAGE,
-    tree::{Errno as Number, Kind, ROOT, Tree},
+    tree::{Errno as Number, Kind, ROOT, Tree, strike},
 };
+use crate::injection::Injection;
 
 /// The kernel must not cache names or attributes.
 const TTL: Duration = Duration::ZERO;
@@ -31,19 +29,20 @@ const NO_HANDLE: FileHandle = FileHandle(0);
 
 pub(super) struct Mounted(pub(super) Arc<Shared>);
 
-/// The delay of each sync, in milliseconds.
+/// The delay of each sync.
 #[derive(Default)]
-pub(super) struct Slowness(AtomicU64);
+pub(super) struct Slowness(Mutex<Option<(Duration, Injection)>>);
 
 impl Slowness {
-    pub(super) fn set(&self, each: Duration) {
-        self.0.store(each.as_millis() as u64, Ordering::Relaxed);
+    pub(super) fn set(&self, fault: Option<(Duration, Injection)>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = fault;
     }
 
     fn wait(&self) {
-        let each = self.0.load(Ordering::Relaxed);
-        if each > 0 {
-            std::thread::sleep(Duration::from_millis(each));
+        let fault = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some((each, injection)) = fault {
+            injection.strike();
+            std::thread::sleep(each);
         }
     }
 }
@@ -340,7 +339,7 @@ impl Filesystem for Mounted {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let free = if self.with(|tree| tree.full) { 0 } else { 1 << 20 };
+        let free = if self.with(|tree| strike(&tree.full)) { 0 } else { 1 << 20 };
         reply.statfs(1 << 21, free, free, 1 << 20, 1 << 19, PAGE as u32, 255, PAGE as u32);
     }
 }

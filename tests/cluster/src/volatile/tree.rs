@@ -17,6 +17,7 @@ use std::{
 use rand::{Rng, rngs::SmallRng};
 
 use super::content::{Content, PAGE};
+use crate::injection::Injection;
 
 /// The unit of atomic writes.
 const SECTOR: usize = 512;
@@ -110,8 +111,8 @@ pub struct Lost {
 pub(super) struct Tree {
     nodes: BTreeMap<u64, Node>,
     next: u64,
-    pub(super) full: bool,
-    pub(super) failing: bool,
+    pub(super) full: Option<Injection>,
+    pub(super) failing: Option<Injection>,
     pub(super) strict: bool,
 }
 
@@ -119,7 +120,7 @@ impl Tree {
     pub(super) fn new() -> Tree {
         let root = Node::new(Kind::Dir(Dir::default()), 0o755);
         let nodes = BTreeMap::from([(ROOT, root)]);
-        Tree { nodes, next: ROOT + 1, full: false, failing: false, strict: false }
+        Tree { nodes, next: ROOT + 1, full: None, failing: None, strict: false }
     }
 
     pub(super) fn node(&self, ino: u64) -> Result<&Node, Errno> {
@@ -193,7 +194,7 @@ impl Tree {
         if self.dir(parent)?.now.contains_key(name) {
             return Err(libc::EEXIST);
         }
-        if self.full {
+        if strike(&self.full) {
             return Err(libc::ENOSPC);
         }
         let kind = match is_dir {
@@ -268,15 +269,15 @@ impl Tree {
         data: &[u8],
         sync: bool,
     ) -> Result<(), Errno> {
-        let full = self.full;
-        let failing = self.failing;
+        let full = self.full.clone();
+        let failing = self.failing.clone();
         let strict = self.strict;
         let file = self.file_mut(ino)?;
         let end = offset + data.len() as u64;
-        if full && (strict || end > file.now.size) {
+        if (strict || end > file.now.size) && strike(&full) {
             return Err(libc::ENOSPC);
         }
-        if sync && failing {
+        if sync && strike(&failing) {
             return Err(libc::EIO);
         }
         file.now.write(offset, data);
@@ -289,9 +290,9 @@ impl Tree {
     }
 
     pub(super) fn resize(&mut self, ino: u64, size: u64) -> Result<(), Errno> {
-        let full = self.full;
+        let full = self.full.clone();
         let file = self.file_mut(ino)?;
-        if full && size > file.now.size {
+        if size > file.now.size && strike(&full) {
             return Err(libc::ENOSPC);
         }
         file.now.resize(size);
@@ -302,9 +303,9 @@ impl Tree {
     /// Makes a file's contents durable. A failed sync drops the unsynced changes, so that the next
     /// one has nothing to write and succeeds, as on Linux.
     pub(super) fn sync(&mut self, ino: u64) -> Result<(), Errno> {
-        let failing = self.failing;
+        let failing = self.failing.clone();
         let file = self.file_mut(ino)?;
-        if failing {
+        if strike(&failing) {
             file.pending.clear();
             return Err(libc::EIO);
         }
@@ -319,7 +320,7 @@ impl Tree {
 
     /// Makes the names in a directory durable.
     pub(super) fn sync_dir(&mut self, ino: u64) -> Result<(), Errno> {
-        if self.failing {
+        if strike(&self.failing) {
             return Err(libc::EIO);
         }
         let dir = self.dir_mut(ino)?;
@@ -371,6 +372,11 @@ impl Tree {
             self.nodes.insert(number(ino), node);
         }
     }
+}
+
+/// Lets a fault strike if it is active, and returns whether it is.
+pub(super) fn strike(fault: &Option<Injection>) -> bool {
+    fault.as_ref().inspect(|it| it.strike()).is_some()
 }
 
 fn set(names: &mut Names, change: &[(OsString, Option<u64>)]) {

@@ -224,7 +224,12 @@ impl Target {
         if churn.readers.iter().any(|(_, pace)| *pace != Pace::Prompt) {
             tokio::time::sleep(Duration::from_secs(churn.seconds)).await;
         }
-        readers.iter().for_each(|(throttle, _)| throttle.release());
+        for (index, (throttle, _)) in readers.iter().enumerate() {
+            // A drawn reader may have been refused, or may get only small events.
+            if throttle.release().is_err() {
+                println!("slow reader {index} had nothing to strike");
+            }
+        }
         for (index, (_, task)) in readers.into_iter().enumerate() {
             let result = task.await.expect("a reader does not panic");
             failures.extend(result.err().map(|error| (Part::Reader(index), error)));

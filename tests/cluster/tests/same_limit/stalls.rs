@@ -67,7 +67,11 @@ impl Target {
             });
         }
         tokio::time::sleep(PAUSE).await;
-        throttle.release();
+        while !throttle.has_begun() && !tasks.is_empty() {
+            tasks.try_join_next().transpose().expect("a reader does not panic").transpose()?;
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        throttle.release()?;
         join(tasks).await
     }
 

@@ -72,9 +72,9 @@ fn names_and_contents_are_synced_separately() {
     let file = tree.create(ROOT, name("a"), false, 0o600).unwrap();
     tree.sync_dir(ROOT).unwrap();
     tree.write(file, 0, b"x", false).unwrap();
-    tree.failing = true;
+    tree.failing = Some(Injection::new("failing syncs"));
     assert_eq!(tree.sync(file), Err(libc::EIO));
-    tree.failing = false;
+    tree.failing = None;
     tree.sync(file).unwrap();
     tree.lose_power(&mut SmallRng::seed_from_u64(1));
     assert_eq!(content(&tree, "a").unwrap(), b"");
@@ -85,7 +85,7 @@ fn a_full_disk_accepts_writes_that_need_no_space() {
     let mut tree = Tree::new();
     let file = tree.create(ROOT, name("a"), false, 0o600).unwrap();
     tree.write(file, 0, &[1; 100], false).unwrap();
-    tree.full = true;
+    tree.full = Some(Injection::new("no space"));
     assert_eq!(tree.write(file, 90, &[2; 20], false), Err(libc::ENOSPC));
     assert_eq!(tree.create(ROOT, name("b"), false, 0o600), Err(libc::ENOSPC));
     tree.write(file, 0, &[2; 20], false).unwrap();
