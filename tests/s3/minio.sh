@@ -12,9 +12,9 @@ if [ -z "${MINIO_TEST_ISOLATED:-}" ]; then
   # An empty environment keeps out this machine's credentials and proxies.
   exec unshare "$how" env -i PATH="$PATH" TMPDIR="${TMPDIR:-/tmp}" TIME_SCALE="${TIME_SCALE:-1}" MINIO_TEST_ISOLATED=1 bash "$0" "$@"
 fi
-ip link set lo up || { echo "FAIL: no network namespace"; exit 2; }
 
 OXETCD=$(readlink -f "$1") TOOLS=$(readlink -f "$2") HERE=$(dirname "$(readlink -f "$0")")
+if ! { ip link set lo up && "$HERE/../install/cubic.sh"; }; then echo "FAIL: no network namespace"; exit 2; fi
 MANUAL=$HERE/../../docs/operate/object-storage.md
 KEY=$HERE/../../crates/recovery/object-storage/src/envelope/testdata/key.txt
 WRONG_KEY=$(dirname "$KEY")/other.txt
@@ -27,7 +27,14 @@ export ETCDCTL_DIAL_TIMEOUT=$((30 * TIME_SCALE))s
 declare -A PIDS
 CHECKS=0
 
-stop() { kill -KILL "${PIDS[$1]}"; wait "${PIDS[$1]}"; unset "PIDS[$1]"; } 2>/dev/null
+# stop NAME: kills the process, and fails if it had ended before.
+stop() {
+  local pid=${PIDS[$1]}
+  unset "PIDS[$1]"
+  kill -KILL "$pid" || return 1
+  wait "$pid"
+  [ $? = 137 ]
+} 2>/dev/null
 stop_all() { local name; for name in "${!PIDS[@]}"; do stop "$name"; done; }
 trap stop_all EXIT
 start() { local name=$1; shift; "$@" >>"$name.log" 2>&1 & PIDS[$name]=$!; }
@@ -41,6 +48,8 @@ fails_with() { local text=$1 output; shift; output=$("$@" 2>&1); local code=$?; 
 as() { AWS_ACCESS_KEY_ID=$1 AWS_SECRET_ACCESS_KEY=$1-secret "${@:2}"; }
 # with_fault NAME COMMAND...: proxy.py describes the faults.
 with_fault() { echo "$1" >fault; "${@:2}"; local code=$?; : >fault; return "$code"; }
+# struck FAULT..: the proxy has injected each of these.
+struck() { local fault; for fault; do grep "injected: $fault\$" proxy.log || { echo "never injected: $fault"; return 1; }; done; }
 mc() { "$TOOLS/mc" --config-dir mc --no-color "$@"; }
 etcdctl() { "$OXETCD" ctl "$@"; }
 restore() { "$OXETCD" utl restore --encryption-key "$KEY" "$@"; }
@@ -100,23 +109,24 @@ writes_continue_after_the_leader_is_killed() {
   sleep 1; BEFORE_TIME=$(date -u +%Y-%m-%dT%H:%M:%S.%3NZ); sleep 1
   within 30 etcdctl del --prefix /before/ && within 30 is_uploaded "$(within 30 revision)" || return 1
   local leader; leader=$(within 30 leader) || return 1
-  stop "m${leader: -2:1}"
+  stop "m${leader: -2:1}" || return 1
   ETCDCTL_ENDPOINTS=$(tr , '\n' <<<"$ETCDCTL_ENDPOINTS" | grep -vF "$leader" | paste -sd,)
   within 30 etcdctl endpoint health && put_keys after && within 30 contents >latest.json && within 60 is_uploaded "$(within 30 revision)"
 }
 the_backup_is_verified() { etcdctl backup verify --from "$URL" --encryption-key "$KEY"; }
-every_member_is_lost() { local name; for name in m1 m2 m3; do [ -z "${PIDS[$name]:-}" ] || stop "$name"; done; rm -r m?.etcd; }
+every_member_is_lost() { local name; for name in m1 m2 m3; do [ -z "${PIDS[$name]:-}" ] || stop "$name" || return 1; done; rm -r m?.etcd; }
 the_latest_state_is_restored() { restores_to latest.json --from "$URL"; }
 a_revision_is_restored() { restores_to before.json --from "$URL" --revision "$BEFORE_REVISION"; }
 a_point_in_time_is_restored() { restores_to before.json --from "$URL" --at "$BEFORE_TIME"; }
 a_restore_outlasts_an_unreliable_server() {
   local -x AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:9001/credentials
   with_fault unreliable restores_to latest.json --from "$URL&credentials=container&timeout=$((4 * TIME_SCALE))s" &&
+    struck empty-page foreign-name stall cut-{1..6} &&
     grep '/credentials .* 503 ' proxy.log && grep 'continuation-token=4' proxy.log && [ "$(grep -c '/db .* 206 ' proxy.log)" -ge 7 ]
 }
 an_incomplete_listing_fails_the_restore() {
   with_fault truncated fails_with 'the listing is incomplete' restore --from "$URL" --data-dir incomplete.etcd &&
-    with_fault web-page fails_with 'is not a listing' restore --from "$URL" --data-dir incomplete.etcd
+    with_fault web-page fails_with 'is not a listing' restore --from "$URL" --data-dir incomplete.etcd && struck truncated web-page
 }
 a_restored_cluster_continues_the_backup() {
   local -x ETCDCTL_ENDPOINTS=127.0.0.1:2040

@@ -1,6 +1,6 @@
 """Usage: proxy.py PORT SERVER_PORT
 
-A loopback proxy in front of MinIO. It logs each request with its status.
+A loopback proxy in front of MinIO. It logs each request with its status, and each fault.
 
 It adds a rule of Amazon S3 which MinIO does not enforce: in a bucket with a default Object Lock
 retention, every upload needs a checksum. At /credentials it acts as a container's endpoint, which
@@ -70,21 +70,35 @@ def temporary_credentials() -> bytes:
     return json.dumps({**fields, "Token": fields["SessionToken"]}).encode()
 
 
+def log_fault(name: str) -> None:
+    sys.stderr.write(f"injected: {name}\n")
+
+
 def faulty_page(fault: str, page: bytes) -> bytes:
     global delayed_page
     if fault == "web-page":
+        log_fault(fault)
         return b"<html><head><title>Sign in</title></head><body>Sign in</body></html>"
     if fault == "truncated":
+        log_fault(fault)
         page = page.rpartition(b"<Contents>")[0] + b"</ListBucketResult>"
         return page.replace(b"<IsTruncated>false", b"<IsTruncated>true")
+
     # MinIO rejects the invented tokens, so its response to the first request is kept for the last.
     number = next(pages)
     delayed_page = delayed_page or page
     if number < EMPTY_PAGES:
+        log_fault("empty-page")
+        # Together, the pages must take longer than the timeout of one request, which is scaled too.
         time.sleep(int(os.environ["TIME_SCALE"]))
         more = f"<IsTruncated>true</IsTruncated><NextContinuationToken>{number}</NextContinuationToken>"
         return f"<ListBucketResult>{more}</ListBucketResult>".encode()
-    return (delayed_page if number == EMPTY_PAGES else page).replace(b"<Contents>", FOREIGN + b"<Contents>", 1)
+
+    if number == EMPTY_PAGES:
+        page = delayed_page
+    if b"<Contents>" in page:
+        log_fault("foreign-name")
+    return page.replace(b"<Contents>", FOREIGN + b"<Contents>", 1)
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
@@ -105,6 +119,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
         if fault and "list-type=" in self.path:
             return self.respond(200, [], faulty_page(fault, body))
         if fault == "unreliable" and self.path.endswith("/db") and (number := next(downloads)) <= 6:
+            log_fault(f"cut-{number}" if number else "stall")
             self.respond(status, headers, body[: len(body) // 10])
             if number == 0:
                 self.rfile.read(1)  # This stalls until the client closes the connection.
