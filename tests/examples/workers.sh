@@ -66,8 +66,10 @@ start_server() {
 }
 
 kill_server() {
+  local status=0
   kill -KILL "$SERVER_PID"
-  wait "$SERVER_PID" 2>/dev/null || true
+  wait "$SERVER_PID" 2>/dev/null || status=$?
+  [ $status = 137 ]
 }
 
 # while_disconnected FUNCTION: the workers are paused, so they cannot reconnect before it has run.

@@ -20,7 +20,7 @@ def scenario(rig: Rig) -> None:
     first = rig.settle()
     rig.write(first, "before")
 
-    rig.kill_database(first, signal.SIGKILL)
+    rig.crash_primary(first)
     lost = wait("a leader of the members", rig.leading_member)
     rig.stop_member(lost, signal.SIGKILL)
     say(f"killed {first} with its Patroni, and {lost}, the leader of the members")

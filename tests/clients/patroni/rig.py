@@ -76,6 +76,13 @@ def request(url: str, body: object = None, timeout: int = 10) -> bytes:
         return response.read()
 
 
+def end_process(name: str, process: subprocess.Popen[bytes], how: signal.Signals) -> None:
+    """Ends a process with a signal, and fails if it had ended before."""
+    require(process.poll() is None, f"{name} had exited with {process.returncode} before {how.name}")
+    process.send_signal(how)
+    process.wait(PATIENCE)
+
+
 def postgres_directory() -> Path:
     if "PGBIN" in os.environ:
         return Path(os.environ["PGBIN"])
@@ -141,8 +148,7 @@ class Rig:
             self.members[member] = subprocess.Popen(line, stdout=log, stderr=log)
 
     def stop_member(self, member: str, how: signal.Signals) -> None:
-        self.members[member].send_signal(how)
-        self.members[member].wait(PATIENCE)
+        end_process(member, self.members[member], how)
         del self.members[member]
 
     def ctl(self, *words: str, check: bool = True) -> str:
@@ -199,8 +205,7 @@ class Rig:
 
     def stop_agent(self, database: str) -> None:
         """Stops Patroni, which stops its PostgreSQL."""
-        self.agents[database].terminate()
-        self.agents[database].wait(PATIENCE)
+        end_process(f"the Patroni of {database}", self.agents[database], signal.SIGTERM)
         del self.agents[database]
 
     def postmaster(self, database: str) -> int | None:
@@ -209,6 +214,12 @@ class Rig:
             return int((self.dir / database / "postmaster.pid").read_text().partition("\n")[0])
         except (FileNotFoundError, ValueError):
             return None
+
+    def crash_primary(self, database: str) -> None:
+        """Kills Patroni and its PostgreSQL, and fails unless they were serving as the primary."""
+        wait(f"{database} to be the primary", lambda: self.primary() == database)
+        require(self.postmaster(database), f"{database} has no PostgreSQL to kill")
+        self.kill_database(database, signal.SIGKILL)
 
     def kill_database(self, database: str, how: signal.Signals) -> None:
         """Kills Patroni, and sends a signal to its PostgreSQL."""
@@ -259,8 +270,9 @@ class Rig:
         return wait("a primary with all its replicas", find)
 
     def stop(self) -> None:
-        for member in list(self.members):
-            self.stop_member(member, signal.SIGKILL)
+        for process in self.members.values():
+            process.kill()
+            process.wait()
         for database in list(self.agents):
             self.kill_database(database, signal.SIGQUIT)
 
