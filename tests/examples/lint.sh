@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks that the manual repeats the examples exactly, and checks their types against the client
-# libraries. Needs Go, Python and mypy. On Debian, root gets Maven installed.
+# libraries. Needs mypy, and what install.sh needs. Once that has run, it needs no network.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -19,16 +19,12 @@ repeats clients.md go go/main.go
 repeats clients.md python python/worker.py
 repeats clients.md java java/src/main/java/Worker.java
 
+tests/examples/install.sh
+libraries=$PWD/target/peers/examples
+
 go -C examples/go vet
-
-python=target/examples-python
-python3 -m venv --without-pip $python
-python3 -m pip --python $python/bin/python install -q --no-compile --disable-pip-version-check \
-  -r examples/python/requirements.txt
-mypy --cache-dir=/dev/null --strict --python-executable $python/bin/python examples/python/worker.py
-
-if ! command -v mvn >/dev/null; then
-  apt-get -qq update
-  apt-get -qq -o DPkg::Lock::Timeout=300 install -y maven default-jdk-headless >/dev/null
-fi
-mvn -q -B -f examples/java -Dmaven.compiler.failOnWarning compile
+mypy --cache-dir="$libraries/mypy" --strict --python-executable "$libraries/python/bin/python" \
+  examples/python/worker.py
+# Java's optimizing compiler costs more than it saves in so short a run.
+MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}" mvn -q -B --offline -f examples/java \
+  -Dmaven.repo.local="$libraries/maven" -Dmaven.compiler.failOnWarning compile
