@@ -26,7 +26,11 @@ start_member() {
   mapfile -t words < <(manifest etcd)
   start "store$NODE" setpriv --regid "$id" --clear-groups "${words[@]}" --name="node$NODE" --data-dir="$W/data$NODE" --initial-cluster="$CLUSTER"
 }
-drop_connections() { nft "add rule ip cut in ct mark ${PEER_PORTS[$1]} meta l4proto tcp ct original proto-dst ${PEER_PORTS[$2]} drop"; }
+drop_connections() {
+  nft "add counter ip cut from$1" &&
+    nft "add rule ip cut in ct mark ${PEER_PORTS[$1]} meta l4proto tcp ct original proto-dst ${PEER_PORTS[$2]} counter name from$1 drop"
+}
+has_lost_packets() { nft list counter ip cut "from$1" | grep -q 'packets [1-9]'; }
 leads() { store_page /metrics | grep -x 'etcd_server_is_leader 1'; }
 is_leaderless() { store_page /metrics | grep -x 'etcd_server_has_leader 0'; }
 find_leader() { for LEADER in "${NODES[@]}"; do on "$LEADER" leads && return; done; return 1; }
@@ -52,11 +56,12 @@ requests_end() {
   done
   wait "${senders[@]}"
 }
+packets_were_dropped() { has_lost_packets "$LEADER" && has_lost_packets "$FOLLOWER"; }
 follower_is_still_cut_off() { on "$FOLLOWER" within 10 is_leaderless; }
 
 prepare "$@" || { echo "FAIL: kubeadm's phases"; exit 1; }
 trap stop_all EXIT
-for step in control_plane_starts link_is_cut requests_end follower_is_still_cut_off; do
+for step in control_plane_starts link_is_cut requests_end packets_were_dropped follower_is_still_cut_off; do
   $step || { echo "FAIL: $step; logs are in $W/log"; exit 1; }
   echo "ok $step ($SECONDS s)"
 done

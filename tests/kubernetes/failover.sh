@@ -41,8 +41,9 @@ has_replicas() { on_all keep_controllers_running; [ "$(api $WEB | jq .status.rea
 
 # A lost write times out after 7 s, and can begin until the election is over. Each fault lasts until such writes have failed.
 # A frozen leader must not wake earlier, because it would pass them on to its successor.
-freeze_member() { kill -STOP "$(pid "store$NODE")" && sleep 9 && kill -CONT "$(pid "store$NODE")"; }
-kill_member() { alive "store$NODE" && stop "store$NODE" KILL && sleep 3 && start_member && sleep 6; }
+freeze_member() { freeze "store$NODE" && sleep 9 && within 30 has_successor && thaw "store$NODE"; }
+kill_member() { crash "store$NODE" && sleep 3 && within 30 has_successor && start_member && sleep 6; }
+has_successor() { on $(((NODE + 1) % 3)) leads || on $(((NODE + 2) % 3)) leads; }
 
 control_plane_starts() {
   echo '{"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived", "ResponseStarted"], "rules": [{"level": "Metadata"}]}' >"$W/audit.yaml"
@@ -61,7 +62,7 @@ leaders_fail() {
   for ((n = 1; n <= FAULTS; n++)); do
     fault=${kinds[n % 2]}
     # Scaling gives the controllers work to do during the fault.
-    within 30 find_leader && within 30 scale $((4 + n % 2)) || return
+    within 30 scale $((4 + n % 2)) && within 30 find_leader || return
     echo "$(date +%s.%N) $LEADER $fault" >>"$W/log/faults"
     on "$LEADER" "${fault}_member" && on "$LEADER" within 60 is_ready && on_all keep_controllers_running || return
   done

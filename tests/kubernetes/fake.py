@@ -238,7 +238,10 @@ def kubelets(count: int) -> None:
 
     def see(pod: Json) -> None:
         step, uid = next_step(pod), pod["metadata"]["uid"]
-        if step and done.get(uid) != step:
+        if not step:
+            # A restored pod has the UID of one that has ended, and may end again.
+            done.pop(uid, None)
+        elif done.get(uid) != step:
             done[uid] = step
             jobs.put((step, pod))
 
