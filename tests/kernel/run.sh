@@ -70,6 +70,7 @@ create_disk() {
   cp -a /etc/alternatives "$root/etc"
   echo '127.0.0.1 localhost' >"$root/etc/hosts"
   cp -r "$HERE" "$root/tests"
+  install -D -t "$root/tests/install" "$SOURCE/tests/install/cubic.sh"
   cp -r "$SOURCE/tests/kubernetes/kubeadm" "$root/tests/kubernetes"
   cp "$WORK/cases" "$root"
   cp "$oxetcd" "$root/opt/oxetcd/oxetcd"

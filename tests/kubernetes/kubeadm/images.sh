@@ -16,10 +16,10 @@ pack() {
   # For conda's binaries, ldd does not print the path of the dynamic loader, so that of Bash is added.
   for library in $(ldd "${@:2}" "$BASH" 2>/dev/null | grep -oP '\s\K/\S+'); do install -D "$library" "$root$library"; done
   tar -C "$root" -cf "$WORK/packing/layer.tar" .
-  digest=$(sha256sum <"$WORK/packing/layer.tar")
+  digest=$(openssl sha256 -r <"$WORK/packing/layer.tar")
   cat >"$WORK/packing/config.json" <<END
 {"architecture": "$(dpkg --print-architecture)", "os": "linux",
- "config": {"Entrypoint": ["$name"], "Env": ["PATH=/usr/local/bin"]},
+ "config": {"Entrypoint": ["$name"], "Env": ["PATH=/usr/local/bin", "GOGC=200"]},
  "rootfs": {"type": "layers", "diff_ids": ["sha256:${digest%% *}"]}}
 END
   echo "[{\"Config\": \"config.json\", \"RepoTags\": [\"$1\"], \"Layers\": [\"layer.tar\"]}]" >"$WORK/packing/manifest.json"

@@ -56,7 +56,7 @@ cd "$root"
 pivot_root . mnt
 umount -l /mnt
 mount --make-rshared /
-export PATH=/opt/bin:/usr/sbin:/usr/bin HOME=/root
+export PATH=/opt/bin:/usr/sbin:/usr/bin HOME=/root GOGC=200
 touch /started
 
 until ip link show eth0 &>/dev/null; do sleep 0.1; done

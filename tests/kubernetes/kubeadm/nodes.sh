@@ -82,10 +82,10 @@ END
 END
 }
 
-# on N COMMAND..: runs a command on node N.
+# on N COMMAND..: runs a command on node N. With GOGC, Go programs use more memory and less CPU time.
 on() {
   nsenter -t "$(<"$WORK/node$1.pid")" -m -n -p -u -i -C -r -w \
-    env -i -C /root PATH=/opt/bin:/usr/sbin:/usr/bin HOME=/root KUBE_EDITOR=edit-etcd-section "${@:2}"
+    env -i -C /root PATH=/opt/bin:/usr/sbin:/usr/bin HOME=/root GOGC=400 KUBE_EDITOR=edit-etcd-section "${@:2}"
 }
 
 # boot N: starts node N. A new node gets the images of etcd and Kubernetes, but not that of oxetcd.
@@ -109,6 +109,7 @@ boot() {
   ip link add "node$1" master nodes up type veth peer name eth0 netns "$pid"
   on "$1" sh -ec "ip link set lo up; ip address add 192.0.2.1$1/24 dev eth0; ip link set eth0 up
     ip route add default via 192.0.2.1; echo 1 >/proc/sys/net/ipv4/ip_forward"
+  on "$1" sh <"$HERE/../../install/cubic.sh"
   eventually on "$1" ctr version
   if [ -e "$root/var/lib/kubelet/config.yaml" ]; then
     on "$1" systemctl start kubelet

@@ -82,22 +82,27 @@ is_one_cluster() {
 
 # lose_volumes N..: deletes the claims and the pods of these members.
 lose_volumes() {
+  local claims
+  claims=$(uids_of pvc "${@/#/data-$RELEASE-}")
   types kubectl delete --wait=false "${@/#/pvc/data-$RELEASE-}"
   delete_pods "${@/#/$RELEASE-}"
+  eventually are_gone pvc "$claims"
 }
 
 # delete_pods ARGUMENT..: waits by UID, because with several pods, kubectl's own wait can hang when one
 # is replaced under the same name.
 delete_pods() {
   local uids
-  uids=$(pod_uids "$@")
+  uids=$(uids_of pod "$@")
+  [ -n "$uids" ]
   types kubectl delete pod --wait=false "$@"
-  eventually are_gone "$uids"
+  eventually are_gone pod "$uids"
 }
-pod_uids() { k get pod --no-headers -o custom-columns=:metadata.uid "$@"; }
+uids_of() { k get --no-headers -o custom-columns=:metadata.uid "$@"; }
+# are_gone KIND UIDS
 are_gone() {
   local present
-  present=$(pod_uids) && ! grep -F "$1" <<<"$present"
+  present=$(uids_of "$1") && ! grep -F "$2" <<<"$present"
 }
 
 # Uninstalls the release, which keeps its claims. Helm 4.2's --wait sometimes gives up at once.

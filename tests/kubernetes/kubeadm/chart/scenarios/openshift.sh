@@ -26,10 +26,10 @@ scenario_openshift_upgrade() {
   types helm install etcd ./chart --set members=1 --wait
   start_client
   start_openshift default
-  before=$(pod_uids etcd-0)
+  before=$(uids_of pod etcd-0)
   types helm upgrade etcd ./chart --reuse-values --wait
   rolls_to "$OXETCD_IMAGE" 1
-  [ "$(pod_uids etcd-0)" = "$before" ]
+  [ "$(uids_of pod etcd-0)" = "$before" ]
   runs_as 65532
 }
 

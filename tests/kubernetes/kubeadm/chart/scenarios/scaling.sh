@@ -109,8 +109,18 @@ scenario_claims_of_another_cluster() {
   is_one_cluster 3
 }
 
+# Succeeds if CoreDNS still denies the name of a new Service when it already knows its address.
+dns_is_stale() {
+  local name=probe-$BASHPID address
+  local lookup=(on 0 getent ahostsv4 "$name.$NAMESPACE.svc.cluster.local")
+  ! "${lookup[@]}" &&
+    address=$(k create service clusterip "$name" --tcp 80 -o 'jsonpath={.spec.clusterIP}') &&
+    eventually on 0 getent hosts "$address" && ! "${lookup[@]}"
+}
+
 # CoreDNS caches the names of this namespace, and their absence, for 30 seconds.
 scenario_stale_dns() {
+  eventually dns_is_stale
   install_members 3
   scale_to 1
   scale_to 3

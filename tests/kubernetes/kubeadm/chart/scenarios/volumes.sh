@@ -13,7 +13,9 @@ detach_volume() {
   mv "$(volume_of "$1")" "$FILES/detached-$1"
   quietly k delete pod "etcd-$1" --ignore-not-found
 }
+# attach_volume N: fails if pod N has started without its volume.
 attach_volume() {
+  eventually prints '^Pending$' k get pod "etcd-$1" -o 'jsonpath={.status.phase}'
   say "the volume of etcd-$1 returns"
   mv "$FILES/detached-$1" "$(volume_of "$1")"
 }
