@@ -16,7 +16,7 @@ say "the doctor names the page next to it, or below ../share"
 lose_quorum
 doctor_names "$WORK/bin" bin/etcdctl
 mkdir -p local/bin local/share/doc/oxetcd
-ln bin/etcdctl local/bin
+cp bin/etcdctl local/bin
 cp -r bin/docs local/share/doc/oxetcd
 doctor_names "$WORK/local/share/doc/oxetcd" local/bin/etcdctl
 
@@ -30,10 +30,11 @@ refers_to() {
   local file reference page
   rm -rf unpacked
   mkdir -p unpacked/{archive,rpm}
-  tar -xzf "$1"/etcd-v*-linux-"$ARCH".tar.gz -C unpacked/archive --strip-components=1
+  libdeflate-gunzip -c "$1"/etcd-v*-linux-"$ARCH".tar.gz |
+    tar -x -C unpacked/archive --strip-components=1 --wildcards '*/packaging'
   tar -xzf "$1"/oxetcd-*.tgz -C unpacked
   dpkg-deb --extract "${deb[@]}" unpacked/deb
-  rpm2archive - <"${rpm[0]}" | tar -xz -C unpacked/rpm
+  rpm2archive --nocompression - <"${rpm[0]}" | tar -x -C unpacked/rpm
 
   for file in unpacked/oxetcd/{rules.yml,values.yaml} \
     unpacked/{deb,rpm/usr}/lib/systemd/system/etcd.service \
@@ -61,7 +62,7 @@ say "the release refers to ${site:-installed pages}"
 refers_to "$DIST" "$site"
 if [ -n "$site" ]; then
   say "a binary without the manual names the site"
-  ln bin/etcdctl etcdctl
+  cp bin/etcdctl etcdctl
   eventually advice_has "see $site/docs/operate/emergency.html" ./etcdctl
 fi
 

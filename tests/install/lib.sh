@@ -1,5 +1,6 @@
 # Shared by the checks of `cargo xtask dist-check`: assertions, nodes, certificates, containers.
 # DIST is the folder of a release, TOOLS that of tools.sh, REAL_ETCD a server of etcd 3.5 or later.
+# UNPACKED holds the files of the release archive, which each check sees as its own copy in bin.
 set -Eeuo pipefail
 [ $$ = 1 ] || { echo "run this by cargo xtask dist-check, which gives it namespaces" >&2 && exit 2; }
 
@@ -13,13 +14,15 @@ PATIENCE_SECONDS=90
 # All files are in memory and go with the namespace.
 mount -t tmpfs -o mode=755 tmpfs /run
 WORK=/run/work
-mkdir $WORK $WORK/bin
+mkdir $WORK $WORK/bin /run/overlay{,/upper,/work}
 cd $WORK
 export HOME=$WORK PYTHONPATH=$TOOLS/python:$TOOLS/markdown
+# Helm and the other Go programs end too soon to gain from collecting garbage often.
+export GOGC=400
 # Packing asks git for the manual's files, and the checkout may belong to another user.
 git config --global --add safe.directory "$SOURCE"
 PATH=$WORK/bin:$PATH:$TOOLS/helm/bin:$TOOLS/python/bin
-tar -xzf "$ARCHIVE" -C bin --strip-components=1
+mount -t overlay overlay -o "lowerdir=$UNPACKED,upperdir=/run/overlay/upper,workdir=/run/overlay/work" bin
 ip link set lo up
 
 # Descriptor 3 is the transcript, also inside of $(...).

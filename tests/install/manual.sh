@@ -5,6 +5,10 @@
 . tests/install/lib.sh
 nodes 1
 
+# The overlays below hide the mounts in their directories, such as a cache of downloads.
+install -D "$REAL_ETCD" real/etcd
+REAL_ETCD=$WORK/real/etcd
+
 # The pages write to system directories, so those become overlays that vanish with the namespace.
 for directory in /etc /opt /root /usr/local/bin /var/lib; do
   mkdir -p "overlay$directory"/{upper,work}
@@ -38,7 +42,7 @@ blocks() {
 new_directory() { mkdir "$WORK/$1" && cd "$WORK/$1" || return; }
 value_is() { prints "^$2\$" etcdctl get "$1" --print-value-only; }
 OLD=$("$REAL_ETCD" --version | sed -n 's/^etcd Version: //p')
-cp bin/etcd bin/oxetcd
+ln -s etcd bin/oxetcd
 
 # The pages name the archive for amd64.
 download() {
@@ -103,7 +107,7 @@ done
 mkdir toolchain
 cat >toolchain/cargo <<END
 #!/bin/sh
-[ "\$*" = run ] && install -D "$WORK/bin/oxetcd" target/debug/oxetcd && exec target/debug/oxetcd
+[ "\$*" = "run --features dev" ] && install -D "$WORK/bin/oxetcd" target/debug/oxetcd && exec target/debug/oxetcd
 END
 chmod +x toolchain/cargo
 

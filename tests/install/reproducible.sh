@@ -5,13 +5,12 @@
 
 say "one tool is extracted alone"
 folder=etcd-v$VERSION-linux-$ARCH
-run tar -xzf "$ARCHIVE" "$folder/etcdctl"
+run tar -xzf "$ARCHIVE" --occurrence "$folder/etcdctl"
 prints "^etcdctl version: $VERSION$" "$folder/etcdctl" version
 
 say "the archive, the image and the packages carry the third-party notices"
-tar -xzOf "$ARCHIVE" "$folder/THIRD-PARTY-NOTICES" >notices
 for text in 'OpenLDAP Public License' 'The Go Authors' '^aws-lc-sys v' 'mimalloc' 'zstd/LICENSE' 'GNU LESSER'; do
-  run grep -q "$text" notices
+  run grep -q "$text" bin/THIRD-PARTY-NOTICES
 done
 prints THIRD-PARTY-NOTICES dpkg-deb --contents "$DIST"/oxetcd_*_"$ARCH".deb
 prints THIRD-PARTY-NOTICES rpm --dbpath "$PWD/rpmdb" -qlp "$DIST"/oxetcd-*."$(uname -m)".rpm

@@ -16,21 +16,25 @@ pub(super) const URL_VARIABLE: &str = "OXETCD_MANUAL_URL";
 /// The directory of the manual in the packages.
 pub(super) const INSTALLED: &str = "usr/share/doc/oxetcd";
 
+#[derive(Default)]
 pub(super) struct Manual {
     /// The URL of the site, without a trailing slash.
     pub(super) url: Option<String>,
+    /// The paths of its files, one on each line.
+    files: String,
 }
 
 impl Manual {
     pub(super) fn from_environment() -> Result<Manual> {
         let url = std::env::var_os(URL_VARIABLE).unwrap_or_default();
-        Manual::at(&url.to_string_lossy())
+        let files = capture(command("python3").args(["packaging/manual/manual.py", "files"]))?;
+        Ok(Manual { files, ..Manual::at(&url.to_string_lossy())? })
     }
 
     /// Accepts only characters that need no quoting in a systemd unit, an rpm macro or YAML.
     fn at(url: &str) -> Result<Manual> {
         if url.is_empty() {
-            return Ok(Manual { url: None });
+            return Ok(Manual::default());
         }
         let url = url.trim_end_matches('/');
         let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
@@ -39,13 +43,12 @@ impl Manual {
             rest.is_some_and(|rest| rest.chars().all(is_plain)),
             "invalid {URL_VARIABLE} {url:?}: expected https://HOST[/PATH]"
         );
-        Ok(Manual { url: Some(url.to_owned()) })
+        Ok(Manual { url: Some(url.to_owned()), ..Manual::default() })
     }
 
     /// Puts the manual into a directory, in the layout of the repository.
     pub(super) fn copy(&self, tree: &Tree, directory: &str) -> Result<()> {
-        let files = capture(command("python3").args(["packaging/manual/manual.py", "files"]))?;
-        for file in files.lines() {
+        for file in self.files.lines() {
             let name = format!("{directory}/{file}");
             let is_program = fs::metadata(root().join(file))?.permissions().mode() & 0o100 != 0;
             let mode = if is_program { PROGRAM } else { TEXT };

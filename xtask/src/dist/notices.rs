@@ -73,7 +73,7 @@ fn linked_crates() -> Result<BTreeMap<String, Value>> {
     let mut tree = command("cargo");
     let mut metadata = command("cargo");
     tree.args(["tree", "--locked", "--package=oxetcd", "--edges=normal,no-proc-macro"]);
-    tree.args(["--prefix=none", "--no-dedupe"]);
+    tree.arg("--prefix=none");
     metadata.args(["metadata", "--locked", "--format-version=1"]);
     for arch in ARCHES {
         tree.arg(format!("--target={}-unknown-linux-gnu", arch.cpu));

@@ -84,7 +84,7 @@ pub(super) struct Release {
     /// The Unix time of every file: `SOURCE_DATE_EPOCH`, or else the time of the commit.
     pub(super) time: u64,
     /// Whether the files are only for tests. Any binary and size is then accepted, and compression
-    /// is fast.
+    /// is fast or off.
     pub(super) trial: bool,
     /// The third-party licence notices.
     pub(super) notices: String,
@@ -126,14 +126,14 @@ impl Release {
         })
     }
 
-    /// Returns the gzip level.
+    /// Returns the gzip level of the packages.
     pub(super) fn compression(&self) -> u8 {
-        if self.trial { 1 } else { 9 }
+        if self.trial { 0 } else { 9 }
     }
 }
 
 /// Reads the version from the source, because a binary of another architecture cannot be run.
-fn etcd_version() -> &'static str {
+pub(super) fn etcd_version() -> &'static str {
     let source = include_str!("../../../crates/api/src/version.rs");
     let line = source.lines().find(|line| line.starts_with("pub const SERVER:"));
     line.and_then(|line| line.split('"').nth(1)).expect("api::version has the constant SERVER")

@@ -107,8 +107,9 @@ impl<'r> Tree<'r> {
     }
 }
 
-/// Returns the SHA-256 of a file, in hex.
+/// Returns the SHA-256 of a file, in hex. Unlike Debian 12's `sha256sum`, OpenSSL uses the
+/// processor's instructions for it.
 pub(super) fn sha256(file: &Path) -> Result<String> {
-    let line = capture(command("sha256sum").stdin(fs::File::open(file)?))?;
+    let line = capture(command("openssl").args(["sha256", "-r"]).stdin(fs::File::open(file)?))?;
     Ok(line.split(' ').next().unwrap_or_default().to_owned())
 }
