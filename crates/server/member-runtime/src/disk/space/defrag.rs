@@ -16,11 +16,7 @@ use member_core::{
 };
 use tokio::sync::oneshot;
 
-use super::{
-    COMMIT_BYTES, DefragRequest,
-    demand::{Demand, Estimate},
-    keeper, quota,
-};
+use super::{COMMIT_BYTES, DefragRequest, demand::Demand, estimate::Estimate, keeper, quota};
 use crate::{
     common::Failure,
     disk::{

@@ -5,22 +5,6 @@
 
 use super::{COMMIT_BYTES, WAL_HEADROOM_BYTES};
 
-/// The estimated size of a copy, and the logical size of the backend at that time.
-#[derive(Clone, Copy)]
-pub(super) struct Estimate {
-    pub(super) logical: u64,
-    pub(super) copy: u64,
-}
-
-impl Estimate {
-    /// Returns the size of the copy, unless the backend has grown or shrunk too much since. What
-    /// was written meanwhile would otherwise pass for space that the copy releases.
-    pub(super) fn copy_at(self, logical: u64) -> Option<u64> {
-        let is_current = self.logical.abs_diff(logical) <= self.logical / 32;
-        is_current.then_some(self.copy)
-    }
-}
-
 #[derive(Clone, Copy)]
 pub(super) struct Demand {
     /// The estimated size of the copy.
@@ -61,13 +45,6 @@ mod tests {
         let [copy, in_use, free, usual_spare] = [copy, 128, free, 64].map(|mib| mib << 20);
         let demand = Demand { copy, in_use, free, usual_spare, rejects_puts };
         [demand.total() >> 20, demand.spare() >> 20]
-    }
-
-    #[test]
-    fn an_estimate_expires_when_the_backend_grows_or_shrinks() {
-        let estimate = Estimate { logical: 3200, copy: 1000 };
-        let copies = [3099, 3100, 3200, 3300, 3301].map(|logical| estimate.copy_at(logical));
-        assert_eq!(copies, [None, Some(1000), Some(1000), Some(1000), None]);
     }
 
     #[test]

@@ -15,6 +15,7 @@
 
 pub mod defrag;
 mod demand;
+mod estimate;
 pub mod keeper;
 mod pulse;
 mod quota;
@@ -30,7 +31,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use self::{pulse::Pulse, volume::Volumes};
+use self::{estimate::Estimate, pulse::Pulse, volume::Volumes};
 use crate::common::Failure;
 
 /// The space that the next commit may need beyond the pending writes. It copies the pages that it
@@ -94,7 +95,7 @@ pub struct Disks {
     /// Its page size, which every write needs.
     page_bytes: AtomicUsize,
     /// The estimated size of its copy while the disk is low on space.
-    copy_estimate: Mutex<Option<demand::Estimate>>,
+    copy_estimate: Mutex<Option<Estimate>>,
     /// The number of threads that are in [`super::commit::hurrying`].
     pub(super) hurrying: AtomicUsize,
     pub(crate) log_pulse: Pulse,
