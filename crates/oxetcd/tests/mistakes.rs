@@ -35,7 +35,7 @@ const MISTAKES: [Mistake; 33] = [
     ("ETCD_NAME=a @server @http --name=b", Exits(1), "conflicting", "unset ETCD_NAME"),
 
     // Starting and restoring a member
-    ("@server @https", Exits(1), "must be provided", "--cert-file"),
+    ("@server @https", Exits(1), "must be provided", "http:// in --listen-client-urls"),
     ("@server @https --cert-file=old.crt --key-file=old.key", Runs,
         "has expired", "replace the file"),
     ("@server @https --cert-file=none --key-file=good.key", Exits(1),

@@ -73,7 +73,8 @@ pub fn explain(obstacle: &Obstacle) -> (String, &'static str) {
         ),
         Obstacle::NoLeader => (
             "is running but has no leader, so the quorum is lost or this member is cut off",
-            "start a majority of the members, and check that they can reach each other",
+            "start a majority of the members, and check that they can reach each other; if they \
+             exit, read the members' server logs, and look in the kernel log for a lack of memory",
         ),
         _ => (
             "responds, but did not complete the request in time",

@@ -41,7 +41,8 @@ pub const KEY_MISMATCH: &str =
 
 pub const NO_CERTIFICATE: &str = "set --peer-cert-file and --peer-key-file for an https:// peer \
                                   URL, or --cert-file and --key-file for any other, or use \
-                                  http://";
+                                  http:// in --listen-client-urls, --listen-peer-urls or \
+                                  whichever flag has that URL";
 
 pub const TOKEN_OPTIONS: &str = "set --auth-token to simple, or to \
                                  jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256 with the method \

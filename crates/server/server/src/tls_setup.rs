@@ -300,19 +300,19 @@ impl Side {
         if !self.is_empty() {
             return Ok(());
         }
-        if let Some(url) = client.iter().find(|url| url.is_tls()) {
-            bail!(
+
+        let error = if let Some(url) = client.iter().find(|url| url.is_tls()) {
+            format!(
                 "TLS key/cert (--cert-file, --key-file) must be provided for client url {url} \
                  with HTTPS scheme"
-            );
-        }
-        if metrics.iter().any(|url| url.is_tls()) {
-            bail!(
-                "client TLS key/cert (--cert-file, --key-file) must be provided for metrics \
-                 secure url"
-            );
-        }
-        Ok(())
+            )
+        } else if metrics.iter().any(|url| url.is_tls()) {
+            "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
+                .to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(Explained::new(error, inspect::solutions::NO_CERTIFICATE).into())
     }
 
     /// Refuses a console with TLS but no certificate, and warns of one that bypasses client
