@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The short form of one-node.sh: every block of the migration's runbook, and then the chart's installation.
+# The short form of one-node.sh: every block of the migration's runbook, and then the chart's essentials.
 
 # shellcheck source=migration-steps.sh
 . "$HERE/migration-steps.sh"
@@ -14,4 +14,4 @@ finalize
 all_blocks_ran migrate-kubeadm
 
 start_addons
-run_scenarios installation
+run_scenarios essentials

@@ -1,14 +1,6 @@
 # shellcheck shell=bash
 # The life of a release, by Helm and by `helm template`. .ci/run has the first of these.
 
-scenario_installation() {
-  echo 'members: 1' >>"$FILES/values.yaml"
-  follow_page helm Install
-  start_client
-  scale_to 3
-  replace_by_the_page
-}
-
 scenario_essentials() {
   configure_backup
   echo 'members: 1' >>"$FILES/values.yaml"
