@@ -1,4 +1,4 @@
-<!-- The dependencies of the programs here, and of the worker in tests/clients/faults. -->
+<!-- The dependencies of the programs here, and of the worker in tests/performance/failures. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxetcd</groupId>

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -46,9 +47,13 @@ func prepareRedirects(tb *testbed, victim *launcher.Member) (check func()) {
 			panic(fmt.Sprint("a client with one endpoint did not wait for its deadline: ", err))
 		}
 
-		brief, cancelBrief := context.WithTimeout(ctx, respite)
+		deadline := time.Now().Add(respite)
+		brief, cancelBrief := context.WithDeadline(ctx, deadline)
 		defer cancelBrief()
-		if _, err := impatient.Put(brief, "impatient", ""); err != context.DeadlineExceeded {
+		_, err := impatient.Put(brief, "impatient", "")
+		// The member ends a write at the same deadline, and its response can overtake the client's timer.
+		hasTimedOut := err == context.DeadlineExceeded || err == rpctypes.ErrTimeout
+		if !hasTimedOut || time.Now().Before(deadline) {
 			panic(fmt.Sprint("a client with three attempts did not wait for its deadline: ", err))
 		}
 
