@@ -11,9 +11,7 @@ use crate::{
 /// Checks formatting, lints, the bans, `tidy` and the generated code.
 pub(crate) fn run() -> Result<()> {
     sh(command("cargo").args(["fmt", "--all", "--check"]))?;
-    // The feature adds the code that searches for mutants, and takes away only a few lines.
-    let everything = ["--workspace", "--all-targets", "--features", "sim/switch"];
-    sh(command("cargo").arg("clippy").args(everything).args(["--", "-D", "warnings"]))?;
+    sh(command("cargo").args(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
     bans::test()?;
     tidy::run()?;
     codegen(true)

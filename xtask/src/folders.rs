@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::shell::{capture, command, root};
+use crate::{
+    features,
+    shell::{capture, command, root},
+};
 
 /// The directories of the workspace. Each may depend on those before it.
 const ORDER: &[&str] = &[
@@ -53,8 +56,6 @@ pub(crate) struct Crate {
     pub(crate) path: PathBuf,
     /// The names of its dependencies, without those that only tests have.
     dependencies: Vec<String>,
-    /// Whether it enables the feature that compiles mutants in.
-    enables_mutants: bool,
 }
 
 impl Crate {
@@ -70,16 +71,12 @@ impl Crate {
     fn read(package: &Value) -> Option<Crate> {
         let directory = Path::new(package["manifest_path"].as_str()?).parent()?;
         let dependencies = package["dependencies"].as_array()?;
-        let shipped = dependencies.iter().filter(|dependency| dependency["kind"] != "dev");
-        let has_switch = |dependency: &Value| {
-            dependency["name"] == "mutants" && dependency["features"].to_string().contains("switch")
-        };
+        let shipped =
+            dependencies.iter().filter(|it| it["kind"] != "dev" && it["name"] != features::CRATE);
         Some(Crate {
             name: package["name"].as_str()?.to_owned(),
             path: directory.strip_prefix(root()).ok()?.to_owned(),
             dependencies: shipped.filter_map(|it| Some(it["name"].as_str()?.to_owned())).collect(),
-            enables_mutants: package["features"].to_string().contains("mutants/switch")
-                || dependencies.iter().any(has_switch),
         })
     }
 
@@ -120,9 +117,6 @@ pub(crate) fn check(crates: &[Crate], findings: &mut Vec<String>) {
             findings.push(format!("{name} is in none of the folders of xtask/src/folders.rs"));
             continue;
         }
-        if one.enables_mutants && name != "sim" {
-            findings.push(format!("{name} may not enable mutants: only the simulator does"));
-        }
         for dependency in &one.dependencies {
             if let Some(reason) = one.objection(dependency, crates) {
                 findings.push(format!("{name} may not depend on {dependency}: {reason}"));
@@ -149,7 +143,6 @@ mod tests {
             name: path.rsplit('/').next().unwrap().to_owned(),
             path: path.into(),
             dependencies: dependencies.iter().map(ToString::to_string).collect(),
-            enables_mutants: false,
         });
         let mut findings = Vec::new();
         check(&crates, &mut findings);

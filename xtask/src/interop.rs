@@ -23,8 +23,8 @@ const ON_REQUEST: [&str; 5] = ["many-leases", "rust-client", "jetcd", "patroni",
 /// reference etcd. Before a release, they are run manually with `--ops 50000` and `--calls 100000`.
 const RANDOM: [(&str, &str); 2] = [("differential", "--ops=6000"), ("rights", "--calls=8000")];
 
-/// Runs the named parts, or the usual ones, on a release build or on `OXETCD_BIN`. It stops at the
-/// first program that fails.
+/// Runs the named parts, or the usual ones, on an optimized build or on `OXETCD_BIN`. It stops at
+/// the first program that fails.
 pub(crate) fn run(named: &[String]) -> Result<()> {
     let parts = match named {
         [] => USUAL.to_vec(),

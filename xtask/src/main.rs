@@ -7,6 +7,7 @@ mod bans;
 mod ci;
 mod compat;
 mod dist;
+mod features;
 mod folders;
 mod ignored;
 mod interop;
@@ -42,7 +43,7 @@ cargo xtask TASK
                     and back, under load; options are those of `cargo run -p cluster --bin upgrade`
   sim [OPTION..]    run seeds of the simulator; options: --seeds N, --from SEED, --threads N, --release
   torture [OPTION..]
-                    test the release binary against a model, under faults, repairs and restores;
+                    test an optimized build against a model, under faults, repairs and restores;
                     options: --seed N, --minutes M, --binary PATH, --etcd PATH, --help for more
   mutants [--seeds N] [--threads N] [--mutant NAME,..|common] [--table FILE]
                     find the first seed that catches each mutant; without --mutant, write the table to

@@ -3,14 +3,14 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 /// The variable with the path of Cargo's messages from a build of the whole workspace. `.ci/run`
-/// sets it, so that its parts need only the executables, which may come from another machine.
+/// sets it, so that its parts do not wait for each other in Cargo.
 const BUILT: &str = "OXETCD_BUILT";
 
 pub(crate) fn root() -> PathBuf {
@@ -36,11 +36,16 @@ pub(crate) fn test_program(name: &str) -> Result<Command> {
 pub(crate) fn program(name: &str, selection: &[&str]) -> Result<Command> {
     let mut build = command("cargo");
     build.args(["build", "--quiet", "--bin", name]).args(selection);
-    let program = artifacts(&mut build)?
+    executable(&mut build, name).map(command)
+}
+
+/// Runs a Cargo build, and returns the path of one of its programs.
+fn executable(build: &mut Command, name: &str) -> Result<PathBuf> {
+    let program = artifacts(build)?
         .into_iter()
         .filter(|artifact| artifact["target"]["name"] == name)
         .filter(|artifact| artifact["profile"]["test"] == false)
-        .find_map(|artifact| artifact["executable"].as_str().map(command));
+        .find_map(|artifact| artifact["executable"].as_str().map(PathBuf::from));
     program.with_context(|| format!("Cargo did not build the program {name}"))
 }
 
@@ -55,17 +60,19 @@ pub(crate) fn artifacts(build: &mut Command) -> Result<Vec<Value>> {
     Ok(messages.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
 }
 
-/// Builds oxetcd with the profile `release`, and returns the path of the binary.
-pub(crate) fn build_oxetcd() -> Result<PathBuf> {
-    run(command("cargo").args(["build", "--release", "-p", "oxetcd"]))?;
-    Ok(root().join("target/release/oxetcd"))
+/// Builds `oxetcd` or `sim` with the profile `optimized`, and returns the path of the program.
+pub(crate) fn build_optimized(name: &str) -> Result<PathBuf> {
+    // With both packages selected, the two programs share one build of their dependencies.
+    let mut build = command("cargo");
+    build.args(["build", "--profile", "optimized", "-p", "oxetcd", "-p", "sim", "--bin", name]);
+    executable(build.stderr(Stdio::inherit()), name)
 }
 
-/// Returns the binary that `OXETCD_BIN` names, or else a release build.
+/// Returns the binary that `OXETCD_BIN` names, or else an optimized build.
 pub(crate) fn oxetcd_under_test() -> Result<PathBuf> {
     match std::env::var_os("OXETCD_BIN") {
         Some(binary) => Ok(binary.into()),
-        None => build_oxetcd(),
+        None => build_optimized("oxetcd"),
     }
 }
 

@@ -2,30 +2,25 @@
 
 use anyhow::Result;
 
-use crate::shell::{command, root, run as sh};
+use crate::shell::{build_optimized, command, program, root, run as sh};
 
-/// Runs the simulator with `args`. `--release` selects the profile `sim`, in which a panic fails
-/// only its own seed. That build includes the mutants, switched off, so that `mutants` can reuse
-/// it.
+/// Runs the simulator with `args`. `--release` selects the profile `optimized`.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let mut cargo = command("cargo");
-    cargo.args(["run", "--quiet", "-p", "sim"]);
-    if args.iter().any(|arg| arg == "--release") {
-        cargo.args(["--profile", "sim", "--features", "switch"]);
-    }
-    cargo.arg("--").args(args.iter().filter(|arg| *arg != "--release"));
-    sh(&mut cargo)
+    let mut sim = match args.iter().any(|arg| arg == "--release") {
+        true => command(build_optimized("sim")?),
+        false => program("sim", &["-p", "sim"])?,
+    };
+    sh(sim.args(args.iter().filter(|arg| *arg != "--release")))
 }
 
 /// Runs seeds with each mutant until one fails. Without `--mutant`, it also writes the table.
 pub(crate) fn mutants(args: &[String]) -> Result<()> {
-    let mut cargo = command("cargo");
-    cargo.args(["run", "--quiet", "-p", "sim", "--profile", "sim", "--features", "switch", "--"]);
+    let mut sim = command(build_optimized("sim")?);
     if !args.iter().any(|arg| arg == "--seeds") {
-        cargo.args(["--seeds", "3000"]);
+        sim.args(["--seeds", "3000"]);
     }
     if !args.iter().any(|arg| arg == "--mutant" || arg == "--table") {
-        cargo.arg("--table").arg(root().join("docs/internals/mutants.md"));
+        sim.arg("--table").arg(root().join("docs/internals/mutants.md"));
     }
-    sh(cargo.args(args))
+    sh(sim.args(args))
 }

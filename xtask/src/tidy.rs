@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 
 use crate::{
-    compat,
+    compat, features,
     folders::{self, Crate},
     ignored,
     layers::{LAYERED, Layers},
@@ -22,6 +22,7 @@ pub(crate) fn run() -> Result<()> {
     let mut findings = Vec::new();
     let crates = Crate::all()?;
     folders::check(&crates, &mut findings);
+    features::check(&mut findings)?;
     for Crate { path, .. } in &crates {
         test_files(&root().join(path).join("tests"), &mut findings)?;
     }
@@ -107,6 +108,9 @@ fn source(name: &str, text: &str, findings: &mut Vec<String>) {
         if text.contains(mark) {
             findings.push(format!("{name}: has a mark {mark}"));
         }
+    }
+    if text.contains("switch_m\u{75}tant") && !name.starts_with("crates/testing/") {
+        findings.push(format!("{name}: enables a mutant, which only the simulator may do"));
     }
 }
 

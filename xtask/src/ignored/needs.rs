@@ -101,7 +101,7 @@ impl Need {
             }
             Need::MountNamespaces => probe_mount("mount -t tmpfs probe .")?,
             Need::NetworkNamespaces => {
-                capture(command("unshare").args(["--net", "true"]))?;
+                capture(command("unshare").args(["--net", "ip", "link"]))?;
                 let tun = File::options().read(true).write(true).open("/dev/net/tun");
                 tun.context("open /dev/net/tun")?;
             }

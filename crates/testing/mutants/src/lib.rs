@@ -3,9 +3,9 @@
 //! misses shows a gap in its coverage. A mutant changes one thing, and names the [`Check`] that
 //! expresses its harm. Only a failure of that check catches it.
 //!
-//! Each defect is guarded by [`is_on`]. Without the Cargo feature `switch`, that function is the
-//! constant `false`, so mutants cost nothing and cannot be enabled in a release. Only the simulator
-//! enables the feature, which `cargo xtask tidy` enforces. A mutant is enabled per thread.
+//! Each defect is guarded by [`is_on`]. Without debug assertions, that function is the constant
+//! `false`, so mutants cost nothing and cannot be enabled in a release. Only the simulator calls
+//! [`switch_mutant`], which `cargo xtask tidy` enforces. A mutant is enabled per thread.
 
 #![forbid(unsafe_code)]
 
@@ -358,33 +358,31 @@ mutants! {
         "a slow leader with a high priority regains leadership at once";
 }
 
-#[cfg(feature = "switch")]
+/// Whether this build can enable mutants.
+pub const ARE_BUILT: bool = cfg!(debug_assertions);
+
 std::thread_local! {
     static ON: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
 }
 
 /// Enables a mutant for this thread. `None` disables it.
-#[cfg(feature = "switch")]
-pub fn switch(mutant: Option<Mutant>) {
+pub fn switch_mutant(mutant: Option<Mutant>) {
     ON.set(mutant);
 }
 
 /// Whether the mutant is enabled on this thread.
-#[cfg(feature = "switch")]
+#[cfg(debug_assertions)]
 #[inline]
 pub fn is_on(mutant: Mutant) -> bool {
     ON.get() == Some(mutant)
 }
 
 /// Always `false`, because this build has no mutants.
-#[cfg(not(feature = "switch"))]
+#[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn is_on(_: Mutant) -> bool {
     false
 }
-
-#[cfg(not(feature = "switch"))]
-const _: () = assert!(!is_on(Mutant::IndexAhead), "only the simulator may enable mutants");
 
 #[cfg(test)]
 mod tests {

@@ -4,8 +4,8 @@
 //! [`against_model`] applies random requests to one state machine, and compares its responses,
 //! history, events and leases with the model, also after crashes.
 //!
-//! [`cluster`] runs whole clusters on a simulated network, disk and clock. With the feature
-//! `switch`, `mutant_table` shows which known bugs these runs catch.
+//! [`cluster`] runs whole clusters on a simulated network, disk and clock. [`mutant_table`] shows
+//! which known bugs these runs catch.
 
 #![forbid(unsafe_code)]
 
@@ -16,7 +16,6 @@ pub mod coverage;
 pub mod fairness;
 pub mod machine;
 pub mod model;
-#[cfg(feature = "switch")]
 pub mod mutant_table;
 pub mod requests;
 pub mod runner;

@@ -3,14 +3,18 @@
 //! `procedures` or `degraded` runs one part of each seed. A long run also fails if a check has
 //! hardly run (`coverage.rs`).
 //!
-//! With the feature `switch`, `--mutant NAME,..` or `--mutant common` runs the seeds with those
-//! mutants, and `--table FILE` finds the first seed that catches each mutant and writes the table.
+//! `--mutant NAME,..` or `--mutant common` runs the seeds with those mutants, and `--table FILE`
+//! finds the first seed that catches each mutant and writes the table.
 
 #![forbid(unsafe_code)]
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::Mutex};
 
-use sim::runner::{Part, Seeds, remember_panics, run_many};
+use mutants::Mutant;
+use sim::{
+    mutant_table,
+    runner::{Part, Seeds, remember_panics, run_many},
+};
 
 /// The C library's allocator would take a seventh of the run time.
 #[global_allocator]
@@ -88,18 +92,11 @@ fn plain(options: &Options) -> Result<bool, String> {
     Ok(sums.has_passed())
 }
 
-#[cfg(not(feature = "switch"))]
-fn with_mutants(_: &Options) -> Result<bool, String> {
-    Err("built without mutants; use `cargo xtask mutants`".to_owned())
-}
-
 /// Returns whether all requested mutants are caught.
-#[cfg(feature = "switch")]
 fn with_mutants(options: &Options) -> Result<bool, String> {
-    use std::sync::Mutex;
-
-    use mutants::Mutant;
-    use sim::mutant_table;
+    if !mutants::ARE_BUILT {
+        return Err("built without mutants; use `cargo xtask mutants`".to_owned());
+    }
 
     let asked = options.mutant.as_deref().map_or(Ok(Mutant::ALL.to_vec()), mutant_table::named)?;
     let queue = Mutex::new(asked.iter());

@@ -56,9 +56,9 @@ impl Row {
     /// Returns the failure of a run that fails the mutant's check with the mutant, and passes
     /// without it.
     pub fn catch(&mut self, run: impl Fn() -> Result<(), Failure>) -> Option<Failure> {
-        mutants::switch(Some(self.mutant));
+        mutants::switch_mutant(Some(self.mutant));
         let outcome = run();
-        mutants::switch(None);
+        mutants::switch_mutant(None);
         let failure = outcome.err()?;
         // A panic counts only in the crate that has the mutant.
         let source = format!("/{}/src/", self.mutant.place().split([':', ' ']).next()?);

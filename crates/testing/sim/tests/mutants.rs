@@ -1,6 +1,8 @@
-//! The search for mutants, which needs the feature `switch`.
+//! The rules by which a search catches a mutant. `.ci/run` searches for the common ones.
 
-use std::{collections::BTreeMap, process::Command};
+#![cfg(debug_assertions)]
+
+use std::collections::BTreeMap;
 
 use mutants::Mutant;
 use sim::{
@@ -10,15 +12,6 @@ use sim::{
 
 fn fail(check: Check, what: &str) -> Result<(), Failure> {
     Err(Failure { check, what: what.to_owned() })
-}
-
-#[test]
-fn the_common_mutants_are_caught() {
-    // A search ends at the first seed that catches its mutant, and any change of behaviour moves
-    // that seed, so the limit is generous.
-    let mut search = Command::new(env!("CARGO_BIN_EXE_sim"));
-    let status = search.args(["--mutant", "common", "--seeds", "300"]).status().unwrap();
-    assert!(status.success());
 }
 
 #[test]
