@@ -12,7 +12,7 @@ updates:
       cargo:
         update-types: [minor, patch]
   - package-ecosystem: github-actions
-    directories: [/, /.github/actions/setup]
+    directories: [/, /.github/actions/*]
     schedule:
       interval: weekly
     cooldown:

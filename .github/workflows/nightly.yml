@@ -42,16 +42,11 @@ jobs:
           node-version: 20.20.2
       # The release is built without a cache, as it is for a tag.
       - if: matrix.part != 'release'
-        uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
-        with:
-          key: ${{ matrix.part }}
+        uses: ./.github/actions/cache
       - run: .ci/nightly "$PART"
         env:
           PART: ${{ matrix.part }}
           NIGHTLY_FIRST_SEED: ${{ inputs.first-seed }}
-      # The cache would keep their directories without the files, and they would pass for installed.
-      - name: Remove the downloaded programs and earlier builds
-        run: rm -rf --one-file-system target/peers target/earlier
       - name: Keep logs and failing inputs
         if: failure()
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0

@@ -163,6 +163,9 @@ fn compare(loads: &[Load], may_fail: fn(&Case) -> bool) -> Result<()> {
     })?;
     // etcd gets a CPU of its own, because a timeout would excuse oxetcd.
     let faults = in_parallel(&unserved, 1, |(load, case, ours)| {
+        // It inherits this thread's priority, so that other tests cannot slow it down either.
+        rustix::process::setpriority_process(None, -10).context("raise the priority of etcd")?;
+
         let mut report = format!("{load}\n  {case:?}\n  oxetcd: {}", ours.describe());
         if may_fail(case) && ours.is_excusable() {
             let theirs = outcomes(&etcd, load, std::slice::from_ref(case))?.remove(0);
