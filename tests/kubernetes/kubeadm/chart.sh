@@ -8,6 +8,5 @@ init "etcd: {local: {imageRepository: ${OXETCD_IMAGE%/*}, imageTag: ${OXETCD_IMA
 $WITH_MUTATING_POLICIES
 $WITHOUT_ELECTIONS"
 start_addons
-start_object_storage
 run_scenarios "${@:3}"
 [ $# -gt 2 ] || all_blocks_ran helm

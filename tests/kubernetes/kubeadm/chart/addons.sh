@@ -29,6 +29,9 @@ start_addons() {
 END
   daemon coredns coredns -conf /etc/Corefile
 
+  daemon minio env MINIO_ROOT_USER=admin MINIO_ROOT_PASSWORD=admin-secret MINIO_UPDATE=off \
+    MINIO_BROWSER=off minio server --quiet --address "${S3_ENDPOINT#*//}" /srv/minio
+
   quietly kubectl 0 apply --validate=false -f - <<END
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -39,11 +42,6 @@ provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 END
   eventually on 0 curl -fsSk -m 5 https://kubernetes.default.svc.cluster.local/readyz
-}
-
-start_object_storage() {
-  daemon minio env MINIO_ROOT_USER=admin MINIO_ROOT_PASSWORD=admin-secret MINIO_UPDATE=off \
-    MINIO_BROWSER=off minio server --quiet --address "${S3_ENDPOINT#*//}" /srv/minio
   eventually mc mb --ignore-existing s3/backups
 }
 
