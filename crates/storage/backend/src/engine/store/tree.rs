@@ -8,9 +8,12 @@ use std::ops::Range;
 use super::{LONG, LmdbRead, PIECES, STATE, SUFFIXES, long, names, pieces};
 use crate::{
     Bucket,
-    engine::layout::{
-        BRANCH, DEPTH, DEPTH_MAX, ENTRY, HEADER, IS_OVERFLOW, KIND, LEAF, OFFSETS_END, ROOT, ROWS,
-        TREE, is_packed, u16_at, u32_at, u64_at,
+    engine::{
+        layout::{
+            BRANCH, DEPTH, DEPTH_MAX, ENTRY, HEADER, IS_OVERFLOW, KIND, LEAF, OFFSETS_END, ROOT,
+            ROWS, TREE, is_packed, u16_at, u32_at, u64_at,
+        },
+        limits::DATABASES_MAX,
     },
 };
 
@@ -19,6 +22,10 @@ pub(super) type Extent = Range<usize>;
 
 /// The most bytes of one value that are reported, because its length may be corrupt.
 const VALUE_BYTES_MAX: usize = 2 << 20;
+
+// `LmdbRead::record` needs all records in one leaf of the smallest page. Each has an offset of two
+// bytes, and no name is longer than 32.
+const _: () = assert!(HEADER + DATABASES_MAX as usize * (2 + ENTRY + 32 + TREE) <= 4096);
 
 /// The B+tree of one database, as a read transaction sees it.
 #[derive(Clone, Copy)]
