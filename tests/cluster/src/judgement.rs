@@ -20,8 +20,6 @@ use crate::{
 const LEASE_SLACK: Duration = Duration::from_secs(60);
 /// More than the longest TTL of the load's leases.
 const LEASE_TTL: Duration = Duration::from_secs(11);
-/// How long the load continues in [`Evidence::collect`].
-pub(crate) const LAST_REQUESTS: Duration = Duration::from_secs(2);
 
 /// The record of a load, before it is checked.
 pub struct Evidence {
@@ -54,7 +52,7 @@ impl Evidence {
     pub async fn collect(cluster: &Cluster, mut load: Load) -> Evidence {
         let clock = load.clock();
         let calm = clock.now();
-        tokio::time::sleep(LAST_REQUESTS).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
         let mut history = load.stop_writers().await;
         let running = cluster.running();
         let ledger = cluster.ledger.clone();

@@ -24,7 +24,7 @@ use crate::{
         nemesis::Nemesis,
     },
     cluster::{Cluster, Output, until},
-    judgement::{Evidence, LAST_REQUESTS},
+    judgement::Evidence,
     ledger::{Allowance, Claim},
     load::{self, Clock, Load},
 };
@@ -293,7 +293,7 @@ impl<'a> Run<'a> {
             if self.members_of(Kind::Etcd).is_empty() {
                 self.nemesis.defragment(self.cluster);
             }
-            tokio::time::sleep(CALM - LAST_REQUESTS).await;
+            tokio::time::sleep(CALM).await;
         }
         if self.scenario.config.paging && self.tally.checks(Claim::Paging) == 0 {
             let has_paged = async || self.load().has_paged().then_some(()).context("none arrives");

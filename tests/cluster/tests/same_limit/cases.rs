@@ -224,14 +224,17 @@ impl Target {
         if churn.readers.iter().any(|(_, pace)| *pace != Pace::Prompt) {
             tokio::time::sleep(Duration::from_secs(churn.seconds)).await;
         }
-        for (index, (throttle, _)) in readers.iter().enumerate() {
-            // A drawn reader may have been refused, or may get only small events.
-            if throttle.release().is_err() {
-                println!("slow reader {index} had nothing to strike");
-            }
-        }
+
+        let missed = Vec::from_iter(readers.iter().map(|it| it.0.release().is_err()));
         for (index, (_, task)) in readers.into_iter().enumerate() {
-            let result = task.await.expect("a reader does not panic");
+            let mut result = task.await.expect("a reader does not panic");
+            if missed[index] {
+                // A reader may have been refused, and a watcher may get only small events.
+                println!("slow reader {index} had nothing to strike");
+                let is_watcher = matches!(churn.readers[index].0, Reader::Watcher { .. });
+                let complaint = || "a slow reader has received all data unhindered".to_owned();
+                result = result.and_then(|()| verify(is_watcher, complaint));
+            }
             failures.extend(result.err().map(|error| (Part::Reader(index), error)));
         }
         Ok(failures)
