@@ -71,8 +71,8 @@ impl Crate {
     fn read(package: &Value) -> Option<Crate> {
         let directory = Path::new(package["manifest_path"].as_str()?).parent()?;
         let dependencies = package["dependencies"].as_array()?;
-        let shipped =
-            dependencies.iter().filter(|it| it["kind"] != "dev" && it["name"] != features::CRATE);
+        let is_opt_in = |it: &Value| package["name"] == "oxetcd" && it["name"] == features::CRATE;
+        let shipped = dependencies.iter().filter(|it| it["kind"] != "dev" && !is_opt_in(it));
         Some(Crate {
             name: package["name"].as_str()?.to_owned(),
             path: directory.strip_prefix(root()).ok()?.to_owned(),

@@ -109,7 +109,9 @@ fn source(name: &str, text: &str, findings: &mut Vec<String>) {
             findings.push(format!("{name}: has a mark {mark}"));
         }
     }
-    if text.contains("switch_m\u{75}tant") && !name.starts_with("crates/testing/") {
+
+    let may_switch = ["crates/testing/mutants/", "crates/testing/sim/"];
+    if text.contains("switch_m\u{75}tant") && !may_switch.iter().any(|it| name.starts_with(it)) {
         findings.push(format!("{name}: enables a mutant, which only the simulator may do"));
     }
 }
