@@ -64,14 +64,22 @@ func (d *disk) limit(on bool) {
 		check(runGroup().Set("io.max", device+" rbps="+rate+" wbps="+rate))
 		return
 	}
-	// Version 1 charges writeback to the root group, and a rule does not apply to child groups.
-	_, own, _ := strings.Cut(read("/proc/self/cgroup"), ":blkio:")
-	own, _, _ = strings.Cut(own, "\n")
-	for _, path := range []string{"/", own} {
+	for _, path := range limitedGroups() {
 		for _, kind := range []string{"read", "write"} {
 			write(filepath.Join(launcher.Cgroups, "blkio", path, "blkio.throttle."+kind+"_bps_device"), device+" "+rate)
 		}
 	}
+}
+
+// limitedGroups returns the groups of version 1 that need a limit each. That version charges writeback
+// to the root group, and a rule does not apply to child groups.
+func limitedGroups() []string {
+	_, own, _ := strings.Cut(read("/proc/self/cgroup"), ":blkio:")
+	own, _, _ = strings.Cut(own, "\n")
+	if own == "" || own == "/" {
+		return []string{"/"}
+	}
+	return []string{"/", own}
 }
 
 // trim returns the space of deleted files to the host.
@@ -94,7 +102,7 @@ func (t traffic) total() float64 { return t.read + t.written }
 // requireLimited panics if the disk was faster than its limit. The kernel does not count the requests
 // that it holds up. It permits short bursts, and cgroup v2 exempts the journal.
 func (t traffic) requireLimited(took time.Duration) {
-	most := max(t.read, t.written)
+	most := max(t.read, t.written/float64(len(limitedGroups())))
 	require(diskSeconds(most) <= 1.1*took.Seconds()+0.25, "%w: the limited disk moved %.0f MB in %v", fault.ErrMissed, most/1e6, took)
 }
 

@@ -15,7 +15,7 @@ func TestTrafficAboveTheLimitFailsAStep(t *testing.T) {
 	for moved, expected := range map[traffic]error{
 		{allowed, allowed}:     nil,
 		{read: 2 * allowed}:    fault.ErrMissed,
-		{written: 2 * allowed}: fault.ErrMissed,
+		{written: 3 * allowed}: fault.ErrMissed,
 	} {
 		if err := try(func() { moved.requireLimited(10 * time.Second) }); !errors.Is(err, expected) {
 			t.Errorf("%+v: got %v", moved, err)
