@@ -24,6 +24,8 @@ git config --global --add safe.directory "$SOURCE"
 PATH=$WORK/bin:$PATH:$TOOLS/helm/bin:$TOOLS/python/bin
 mount -t overlay overlay -o "lowerdir=$UNPACKED,upperdir=/run/overlay/upper,workdir=/run/overlay/work" bin
 ip link set lo up
+CUBIC=$SOURCE/tests/install/cubic.sh
+"$CUBIC"
 
 # Descriptor 3 is the transcript, also inside of $(...).
 exec 3>&1
@@ -86,11 +88,13 @@ nodes() {
   local n
   ip link add lan up type bridge
   ip address add 192.0.2.1/24 dev lan
+  "$CUBIC"
   for ((n = 0; n < $1; n++)); do
     ip netns add node$n
     ip link add veth$n master lan up type veth peer name eth0 netns node$n
     printf '%s\n' "link set lo up" "link set eth0 up" "address add 192.0.2.1$n/24 dev eth0" \
       "route add default via 192.0.2.1" | ip -n node$n -batch -
+    on $n "$CUBIC"
   done
 }
 on() { nsenter --net=/run/netns/node"$1" "${@:2}"; }

@@ -77,7 +77,7 @@ disable_apparmor = true
 cni.bin_dir = "/opt/bin"
 END
   cat >"$root/etc/cni/net.d/pods.conflist" <<END
-{"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "pods", "isDefaultGateway": true,
+{"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "cubic-bridge", "bridge": "pods", "isDefaultGateway": true,
   "hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.244.$1.0/24", "dataDir": "/run/cni-ipam"}}]}
 END
 }
@@ -109,7 +109,7 @@ boot() {
   ip link add "node$1" master nodes up type veth peer name eth0 netns "$pid"
   on "$1" sh -ec "ip link set lo up; ip address add 192.0.2.1$1/24 dev eth0; ip link set eth0 up
     ip route add default via 192.0.2.1; echo 1 >/proc/sys/net/ipv4/ip_forward"
-  on "$1" sh <"$HERE/../../install/cubic.sh"
+  on "$1" cubic
   eventually on "$1" ctr version
   if [ -e "$root/var/lib/kubelet/config.yaml" ]; then
     on "$1" systemctl start kubelet

@@ -83,7 +83,7 @@ trap clean_up EXIT
 mkdir "$WORK"/{bin,images,backup}
 cp -L "$4"/kube{adm,let,ctl} "$4"/{containerd,containerd-shim-runc-v2,ctr,runc,bridge,host-local,loopback} "$WORK/bin"
 cp -L "$4"/{helm,kube-proxy,coredns,minio,mc} "$WORK/bin"
-for script in "$HERE"/on-node/*.{sh,py}; do install "$script" "$WORK/bin/$(basename "${script%.*}")"; done
+for script in "$HERE"/on-node/*.{sh,py} "$HERE/../../install/cubic.sh"; do install "$script" "$WORK/bin/$(basename "${script%.*}")"; done
 cp "$2" "$WORK/images/oxetcd.oci"
 KUBERNETES=$("$WORK/bin/kubeadm" version -o short)
 export KUBERNETES
