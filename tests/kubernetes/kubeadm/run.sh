@@ -4,11 +4,9 @@
 #
 #   run.sh PART IMAGE_ARCHIVE ETCD TOOLS [SCENARIO..]
 #
-# PART is migration, one-node, three-nodes or chart. IMAGE_ARCHIVE is an OCI archive from
-# `cargo xtask image`, ETCD is the binary of etcd 3.5, next to its etcdctl, and TOOLS is the directory
-# that .ci/tools prints.
-#
-# The part `chart` runs the named scenarios of the Helm chart, or all in chart/scenarios.
+# PART is one-node, three-nodes or chart. IMAGE_ARCHIVE is an OCI archive from `cargo xtask image`,
+# ETCD is the binary of etcd 3.5, next to its etcdctl, and TOOLS is the directory that .ci/tools
+# prints. The part `chart` runs the named scenarios of the Helm chart, or all in chart/scenarios.
 # Those that upgrade the earlier chart need the binary of commit 31df819d in EARLIER_OXETCD.
 #
 # It needs root, cc, curl, iproute2, iptables, jq, openssl, procps, /usr/bin/python3, util-linux, a merged
@@ -48,7 +46,7 @@ if [ "${1:-}" = --inside ]; then
 fi
 
 if [ $# -lt 4 ] || [ ! -f "$HERE/$1.sh" ]; then
-  echo "usage: $0 migration|one-node|three-nodes|chart IMAGE_ARCHIVE ETCD TOOLS [SCENARIO..]" >&2
+  echo "usage: $0 one-node|three-nodes|chart IMAGE_ARCHIVE ETCD TOOLS [SCENARIO..]" >&2
   exit 2
 fi
 for name in "${@:5}"; do
