@@ -55,4 +55,7 @@ for body in 'false; true' 'false | true' 'kill -9 $$'; do
   grep -q 'FAILED: first$' gate.log || fail "the part '$body' is not named: $(<gate.log)"
   [ -e reached ] || fail "the part '$body' has stopped a later one"
 done
+
+second_run='! bash -c ". .ci/parts" gate'
+gate "$second_run" || fail "a second run has started beside the first: $(<gate.log)"
 echo "the scripts of the gate have passed"
