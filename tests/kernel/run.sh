@@ -70,7 +70,6 @@ create_disk() {
   cp -a /etc/alternatives "$root/etc"
   echo '127.0.0.1 localhost' >"$root/etc/hosts"
   cp -r "$HERE" "$root/tests"
-  install -D -t "$root/tests/install" "$SOURCE/tests/install/cubic.sh"
   cp -r "$SOURCE/tests/kubernetes/kubeadm" "$root/tests/kubernetes"
   cp "$WORK/cases" "$root"
   cp "$oxetcd" "$root/opt/oxetcd/oxetcd"
@@ -82,9 +81,12 @@ create_disk() {
 
 # A node's programs and images are prepared here, where it is faster.
 pack_node() {
+  local script
   mkdir "$WORK"/{node/bin,images}
   cp -L "$tools"/{kube{adm,let,ctl},containerd{,-shim-runc-v2},ctr,runc,bridge,host-local,loopback} "$WORK/node/bin"
-  install "$SOURCE/tests/kubernetes/kubeadm/on-node/systemctl.sh" "$WORK/node/bin/systemctl"
+  for script in "$SOURCE"/tests/{kubernetes/kubeadm/on-node/{systemctl,cubic-bridge},install/cubic}.sh; do
+    install "$script" "$WORK/node/bin/$(basename "$script" .sh)"
+  done
   KUBERNETES=$("$tools/kubeadm" version -o short)
   pack_pause
   pack "$OXETCD_IMAGE" "$WORK/root/opt/oxetcd/etcd"

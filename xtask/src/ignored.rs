@@ -46,9 +46,6 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         match argument {
             "--strict" => is_strict = true,
             "-p" => packages.extend(["-p", arguments.next().context("-p needs a package")?]),
-            "--skip" => {
-                filters.extend(["--skip", arguments.next().context("--skip needs a name")?])
-            }
             flag if flag.starts_with('-') => bail!("unknown option {flag}"),
             filter => filters.push(filter),
         }

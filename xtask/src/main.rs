@@ -29,7 +29,7 @@ cargo xtask TASK
   tidy              check dependencies between folders, module comments, paths in documents and
                     comments, the list of features, tests that skip silently, statements that
                     bind several values, and the width of comments
-  ignored [--strict] [-p PACKAGE].. [--skip FILTER].. [FILTER..]
+  ignored [--strict] [-p PACKAGE].. [FILTER..]
                     run the tests that need more than Rust (root, FUSE, etcd, S3 and so on), and list
                     those that this machine cannot run; with --strict, fail if there are any
   bans              test that the bans on clocks, threads and I/O apply to each deterministic crate
