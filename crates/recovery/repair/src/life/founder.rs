@@ -2,8 +2,13 @@
 //! ones, or restored beside ones that were not.
 //!
 //! A restore writes the same IDs and first entries as a founding, so Raft sees matching logs and
-//! sends no snapshot. Only the revisions show the difference. The check precedes the member's first
-//! publication, so it never stops a member that has served clients.
+//! sends no snapshot. Only the revisions show the difference. The check precedes the member's
+//! publication, so a member that is not published has never served, and one peer can stop it.
+//!
+//! A member that was restored alone replays its former publication while it catches up. After a
+//! restart it cannot tell whether it has served, and stops only if a majority differs from it.
+
+use std::collections::BTreeMap;
 
 use api::ids::{MemberId, RaftIndex};
 use apply::Shared;
@@ -17,12 +22,21 @@ const PRESENT_MS: u64 = 7_000;
 /// The time for any other peer. Its host may not exist yet.
 const ABSENT_MS: u64 = 200;
 
-/// A member that starts with committed entries, and has never served.
+/// A member that starts with committed entries, and may never have served.
 #[derive(Clone, Copy)]
 pub struct Founder {
     /// The member knows its peers once it has applied this entry.
     commit: RaftIndex,
-    began_empty: bool,
+    origin: Origin,
+}
+
+#[derive(Clone, Copy)]
+enum Origin {
+    Empty,
+    /// It takes this many voters with other data to stop the member.
+    Restored {
+        witnesses: usize,
+    },
 }
 
 impl Founder {
@@ -44,18 +58,29 @@ impl Founder {
         let began_empty = is_empty || recorded.0 == 0 && !is_on(Mutant::FounderCheckedOnce);
 
         // The snapshot of a restore has one entry for each member.
-        let voters = members.voters().count() as u64;
-        let is_restored = voters > 1 && recorded.0 == voters && !is_on(Mutant::LoneRestoreServes);
-        let is_checked = began_empty || is_restored;
-        (is_checked && !is_published && commit.0 > 0).then_some(Founder { commit, began_empty })
+        let voters = members.voters().count();
+        let is_restored =
+            voters > 1 && recorded.0 == voters as u64 && !is_on(Mutant::LoneRestoreServes);
+
+        let origin = match is_published {
+            false if began_empty => Origin::Empty,
+            false if is_restored => Origin::Restored { witnesses: 1 },
+            true if is_restored && !is_on(Mutant::RestoreCheckedOnce) => {
+                Origin::Restored { witnesses: voters / 2 + 1 }
+            }
+            _ => return None,
+        };
+        (commit.0 > 0).then_some(Founder { commit, origin })
     }
 
     pub(super) async fn check(self, host: &impl Running) -> Result<(), Stop> {
         // With a leader, enough peers run for this member to serve.
         let leader = host.await_leader(self.commit).await;
-        match self.began_empty {
-            true => check_empty(host, leader).await,
-            false => check_restored(host, leader, self.commit).await,
+        match self.origin {
+            Origin::Empty => check_empty(host, leader).await,
+            Origin::Restored { witnesses } => {
+                check_restored(host, leader, self.commit, witnesses).await
+            }
         }
     }
 }
@@ -66,40 +91,65 @@ async fn check_restored(
     host: &impl Running,
     leader: MemberId,
     commit: RaftIndex,
+    needed: usize,
 ) -> Result<(), Stop> {
     let earlier = ask_peers(host, leader).await;
+    if earlier.len() < needed {
+        return Ok(());
+    }
+
     while !host.confirm_read().await {
         host.sleep(PAUSE_MS).await;
         host.await_leader(commit).await;
     }
     let Some(own) = host.report().await else { return Ok(()) };
-    if let Some(witness) = higher_witness(&own, &earlier) {
+    if let Some(witness) = higher_witness(&own, &earlier, needed) {
         return Err(restored_alone(&own, witness));
     }
-    if earlier.is_empty() || earlier.iter().any(|other| other.revision >= own.revision) {
+    if earlier.iter().any(|other| other.revision >= own.revision) {
         return Ok(());
     }
 
     // A peer may only be behind, unless it has confirmed a read since this member's report.
     let urls = earlier.iter().filter_map(MemberReport::own).flat_map(|it| it.urls.clone());
     let later = reports(host, &Vec::from_iter(urls), Query::Quorum).await;
-    lower_witness(&own, &later).map_or(Ok(()), |witness| Err(restored_alone(&own, witness)))
+    lower_witness(&own, &later, needed).map_or(Ok(()), |it| Err(restored_alone(&own, it)))
 }
 
 /// Returns a peer that has served, if all peers had higher revisions before the member caught up.
-fn higher_witness<'r>(own: &MemberReport, earlier: &'r [MemberReport]) -> Option<&'r MemberReport> {
+fn higher_witness<'r>(
+    own: &MemberReport,
+    earlier: &'r [MemberReport],
+    needed: usize,
+) -> Option<&'r MemberReport> {
     let is_higher = |it: &MemberReport| it.commit <= own.commit && it.revision > own.revision;
-    earlier.iter().find(|it| is_published(it)).filter(|_| earlier.iter().all(is_higher))
+    one_witness(earlier.iter(), needed).filter(|_| earlier.iter().all(is_higher))
 }
 
 /// Returns a peer that has served, if all peers have lower revisions after the member's report. One
 /// that has never served is an empty founder, which stops itself.
-fn lower_witness<'r>(own: &MemberReport, later: &'r [MemberReport]) -> Option<&'r MemberReport> {
-    let mut peers = later.iter().filter(|it| it.cluster == own.cluster && it.member != own.member);
+fn lower_witness<'r>(
+    own: &MemberReport,
+    later: &'r [MemberReport],
+    needed: usize,
+) -> Option<&'r MemberReport> {
+    let peers = later.iter().filter(|it| it.cluster == own.cluster && it.member != own.member);
     if peers.clone().any(|it| it.revision >= own.revision) {
         return None;
     }
-    peers.find(|it| it.has_quorum() && is_published(it))
+    one_witness(peers.filter(|it| it.has_quorum()), needed)
+}
+
+/// Returns one of the published voters among `peers`, if there are as many as `needed`. A member
+/// with several peer URLs has sent several reports.
+fn one_witness<'r>(
+    peers: impl Iterator<Item = &'r MemberReport>,
+    needed: usize,
+) -> Option<&'r MemberReport> {
+    let is_learner = |it: &MemberReport| it.own().is_some_and(|own| own.is_learner);
+    let voters = peers.filter(|it| is_published(it) && !is_learner(it));
+    let witnesses: BTreeMap<_, _> = voters.map(|it| (it.member, it)).collect();
+    witnesses.into_values().nth(needed - 1)
 }
 
 fn restored_alone(own: &MemberReport, witness: &MemberReport) -> Stop {
@@ -188,28 +238,46 @@ mod tests {
         assert_eq!(refusal(&own, &[at(9, 6)]), None);
     }
 
-    #[test]
-    fn only_peers_that_have_served_and_all_have_another_revision_stop_a_restored_member() {
-        let peer = |id, revision, activity| MemberReport {
+    fn peer(id: u64, revision: i64, activity: Activity) -> MemberReport {
+        MemberReport {
             member: MemberId(id),
             revision,
             activity,
             client_urls: [(MemberId(id), vec!["http://peer:2379".to_owned()])].into(),
             ..MemberReport::default()
-        };
+        }
+    }
+
+    #[test]
+    fn only_peers_that_have_served_and_all_have_another_revision_stop_a_restored_member() {
         let own = peer(1, 14, Activity::Running);
         let lower = peer(2, 8, Activity::InQuorum);
-        assert!(lower_witness(&own, std::slice::from_ref(&lower)).is_some());
+        assert!(lower_witness(&own, std::slice::from_ref(&lower), 1).is_some());
 
         let unpublished = MemberReport { client_urls: Default::default(), ..lower.clone() };
-        assert_eq!(lower_witness(&own, &[unpublished]), None);
-        assert_eq!(lower_witness(&own, &[peer(2, 8, Activity::Running)]), None);
-        assert_eq!(lower_witness(&own, &[lower, peer(3, 14, Activity::InQuorum)]), None);
+        assert_eq!(lower_witness(&own, &[unpublished], 1), None);
+        assert_eq!(lower_witness(&own, &[peer(2, 8, Activity::Running)], 1), None);
+        assert_eq!(lower_witness(&own, &[lower, peer(3, 14, Activity::InQuorum)], 1), None);
 
         let higher = peer(2, 20, Activity::Running);
-        assert!(higher_witness(&own, std::slice::from_ref(&higher)).is_some());
+        assert!(higher_witness(&own, std::slice::from_ref(&higher), 1).is_some());
         let of_longer_log = MemberReport { commit: RaftIndex(1), ..higher.clone() };
-        assert_eq!(higher_witness(&own, &[of_longer_log]), None);
-        assert_eq!(higher_witness(&own, &[higher, peer(3, 14, Activity::Running)]), None);
+        assert_eq!(higher_witness(&own, &[of_longer_log], 1), None);
+        assert_eq!(higher_witness(&own, &[higher, peer(3, 14, Activity::Running)], 1), None);
+    }
+
+    #[test]
+    fn one_peer_does_not_stop_a_restored_member_that_may_have_served() {
+        let own = peer(1, 14, Activity::Running);
+        let lower = |id| peer(id, 8, Activity::InQuorum);
+        assert!(lower_witness(&own, &[lower(2), lower(3)], 2).is_some());
+        assert_eq!(lower_witness(&own, &[lower(2), lower(2)], 2), None);
+        assert_eq!(lower_witness(&own, &[lower(2), peer(3, 8, Activity::Running)], 2), None);
+
+        let higher = |id| peer(id, 20, Activity::Running);
+        assert!(higher_witness(&own, &[higher(2), higher(3)], 2).is_some());
+        let members = vec![Peer { id: MemberId(3), is_learner: true, ..Peer::default() }];
+        let learner = MemberReport { members, ..higher(3) };
+        assert_eq!(higher_witness(&own, &[higher(2), learner], 2), None);
     }
 }

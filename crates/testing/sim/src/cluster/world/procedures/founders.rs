@@ -72,6 +72,9 @@ impl Fleet {
         self.hosts[0].cause = (writes != RESTORED_WRITES).then_some(Cause::OtherData);
         self.move_leader(2)?;
         self.start(0, &FOUNDERS);
+        if self.rng.random() {
+            self.interrupt_founder(0)?;
+        }
 
         if writes == RESTORED_WRITES {
             return self.await_writes(Check::ProcedureEnds, &FOUNDERS);
