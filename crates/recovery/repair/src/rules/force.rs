@@ -48,7 +48,7 @@ pub fn plan(
     for entry in entries.iter().filter(|entry| entry.index > applied.0) {
         // A removal that may never have been committed must not stop the only survivor.
         let is_committed = tail::is_committed(RaftIndex(entry.index), commit, &members, own);
-        if !is_committed && removes(entry, own) {
+        if !is_committed && tail::removes(entry, own) {
             added.push(Entry { term: entry.term, index: entry.index, ..Entry::default() });
             continue;
         }
@@ -76,11 +76,10 @@ pub fn plan(
     Ok(Forced { kept: RaftIndex(kept), added, hard_state, removed })
 }
 
-fn removes(entry: &Entry, id: MemberId) -> bool {
-    entry.r#type == EntryType::EntryConfChange as i32
-        && ConfChange::decode(&entry.data[..]).is_ok_and(|change| {
-            change.r#type == ConfChangeType::ConfChangeRemoveNode as i32 && change.node_id == id.0
-        })
+/// Returns whether a membership change may stem from `--force-new-cluster`. One that a member has
+/// proposed has the ID of its request, in etcd too.
+pub(crate) fn may_have_added(entry: &Entry) -> bool {
+    ConfChange::decode(entry.data.clone()).unwrap_or_default().id == 0
 }
 
 /// Returns the changes that first make `own` a voter, then remove the others in ascending order.

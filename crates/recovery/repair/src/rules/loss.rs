@@ -11,7 +11,7 @@ use membership::{Member, Membership};
 use crate::{
     readers::{summary::Summary, tail::removes},
     reports::{MemberReport, Position, Recovery},
-    rules::{fence::fork, outdated},
+    rules::{fence::fork, force, outdated},
 };
 
 /// What would be lost with a fenced member's data.
@@ -177,11 +177,17 @@ pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery
 }
 
 /// Returns whether the recovery seems to have kept writes that the member made in a later term
-/// than its removal of the survivor. A removed member receives none of those, so it has its own
-/// entries there, as after `--force-new-cluster` on the other side of a partition.
+/// than its removal of the survivor. If either was started with `--force-new-cluster`, the survivor
+/// has its own entries there. Otherwise it has received them before the removal took effect.
 fn was_forced(own: &MemberReport, log: Option<&Summary>, recovery: &Recovery) -> bool {
     let mut changes = log.iter().flat_map(|log| &log.about_members);
     if let Some(removal) = changes.find(|entry| removes(entry, recovery.survivor)) {
+        // A forced survivor has removed this member, and so does not expect it.
+        let is_expected = recovery.expected.iter().any(|it| it.peer.id == own.member);
+        if is_expected && !force::may_have_added(removal) {
+            return false;
+        }
+
         let term = Position::of(removal).term;
         let mut writes = log.iter().flat_map(|log| &log.writes);
         return writes.any(|write| write.term > term && recovery.keeps(*write));

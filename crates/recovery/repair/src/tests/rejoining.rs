@@ -11,7 +11,7 @@ use prost::Message;
 use super::{at, cluster, ids, peer, request, run, waits};
 use crate::{
     readers::summary::Summary,
-    reports::{Activity, MemberReport, Position, Recovery, expected},
+    reports::{Activity, Expected, MemberReport, Position, Recovery, expected},
     rules::{
         admission::{self, Route},
         fence::{Claim, are_twins, claim, yields_to},
@@ -234,6 +234,30 @@ fn a_forced_member_may_hold_writes_below_the_recovery_point() {
         let rolled_back = MemberReport { last: None, applied: RaftIndex(3), ..own.clone() };
         assert!(assess(&rolled_back, Some(&log(0, &[])), &recovery_at(3)).is_partial);
     }
+}
+
+#[test]
+fn a_survivor_has_the_writes_that_it_received_before_its_removal_took_effect() {
+    let own = MemberReport { members: vec![peer(1), peer(3)], ..at(1, 2, 3) };
+    let is_lossless = |request, expects| {
+        let r#type = ConfChangeType::ConfChangeRemoveNode as i32;
+        let change = ConfChange { id: request, r#type, node_id: 2, ..ConfChange::default() };
+        let removal = Entry {
+            index: 1,
+            term: 1,
+            r#type: EntryType::EntryConfChange as i32,
+            data: change.encode_to_vec().into(),
+        };
+        let log = Summary { about_members: vec![removal], ..log(0, &[(1, false), (2, true)]) };
+
+        let [mut recovery] = recovery_at(3);
+        recovery.expected = vec![Expected { peer: peer(expects), ..Expected::default() }];
+        assess(&own, Some(&log), &[recovery]).is_none()
+    };
+
+    assert!(is_lossless(75, 1));
+    assert!(!is_lossless(0, 1), "this member was forced");
+    assert!(!is_lossless(75, 4), "the survivor was forced");
 }
 
 #[test]
