@@ -77,6 +77,8 @@ struct Installation {
     clusters: BTreeMap<u64, Cluster>,
     /// The rounds for which each pair of pods has served unrelated clusters since they have met.
     rival_rounds: BTreeMap<(usize, usize), u64>,
+    /// The rounds after the faults in which each pair of related clusters has served.
+    relative_rounds: BTreeMap<(u64, u64), BTreeSet<u64>>,
     /// The pairs of unrelated clusters that have served at the same time.
     rivals: BTreeSet<(u64, u64)>,
     last_id: u64,
@@ -108,6 +110,7 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         has_resize_failed: false,
         clusters: BTreeMap::new(),
         rival_rounds: BTreeMap::new(),
+        relative_rounds: BTreeMap::new(),
         rivals: BTreeSet::new(),
         last_id: 0,
         journal: Vec::new(),
@@ -146,8 +149,10 @@ impl Installation {
             if self.is_settled() {
                 return self.check_keys();
             }
-            if round.is_multiple_of(VISIT_ROUNDS) {
-                self.check_one_remains()?;
+
+            self.check_one_remains()?;
+            // The operator does not decide for two clusters that are about to part.
+            if round.is_multiple_of(VISIT_ROUNDS) && !self.are_relatives_parting() {
                 self.visit()?;
             }
         }

@@ -78,20 +78,36 @@ impl Installation {
         Ok(())
     }
 
-    /// Of the clusters that recoveries have made from one, at most one serves once they have met.
-    pub(super) fn check_one_remains(&self) -> Result<(), Failure> {
-        for (one, other) in self.serving_pairs() {
-            let one = &self.pods[one];
-            let other = &self.pods[other];
-            if self.root(one) != self.root(other) {
+    /// Returns each pair of serving pods whose clusters recoveries have made from one.
+    fn serving_relatives(&self) -> Vec<(usize, usize)> {
+        let mut pairs = self.serving_pairs();
+        pairs.retain(|(one, other)| self.root(&self.pods[*one]) == self.root(&self.pods[*other]));
+        pairs
+    }
+
+    pub(super) fn are_relatives_parting(&self) -> bool {
+        let is_original = |at: usize| !self.pods[at].is_fork();
+        self.serving_relatives().into_iter().any(|it| is_original(it.0) && is_original(it.1))
+    }
+
+    /// After the faults, at most one of such clusters keeps serving. One of them may begin to serve
+    /// only then, so the rounds count from that moment.
+    pub(super) fn check_one_remains(&mut self) -> Result<(), Failure> {
+        for pair in self.serving_relatives() {
+            let one = &self.pods[pair.0];
+            let other = &self.pods[pair.1];
+            if one.is_fork() || other.is_fork() {
+                tally::excuse(Allowance::UnnoticedCopy);
                 continue;
             }
-            if !one.is_fork() && !other.is_fork() {
-                let what =
-                    format!("the clusters {:x} and {:x} keep serving", one.ids().0, other.ids().0);
+
+            let ids = (one.ids().0, other.ids().0);
+            let rounds = self.relative_rounds.entry(ids).or_default();
+            rounds.insert(self.round);
+            if rounds.len() as u64 > PARTING_ROUNDS {
+                let what = format!("the clusters {:x} and {:x} keep serving", ids.0, ids.1);
                 return fail(Check::OneCluster, what);
             }
-            tally::excuse(Allowance::UnnoticedCopy);
         }
         Ok(())
     }
