@@ -76,10 +76,11 @@ pub fn plan(
     Ok(Forced { kept: RaftIndex(kept), added, hard_state, removed })
 }
 
-/// Returns whether a membership change may stem from `--force-new-cluster`. One that a member has
-/// proposed has the ID of its request, in etcd too.
+/// Returns whether an entry may be a membership change of `--force-new-cluster`. One that a member
+/// has proposed has the ID of its request, in etcd too.
 pub(crate) fn may_have_added(entry: &Entry) -> bool {
-    ConfChange::decode(entry.data.clone()).unwrap_or_default().id == 0
+    entry.r#type() == EntryType::EntryConfChange
+        && ConfChange::decode(entry.data.clone()).unwrap_or_default().id == 0
 }
 
 /// Returns the changes that first make `own` a voter, then remove the others in ascending order.

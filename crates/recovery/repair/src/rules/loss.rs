@@ -177,14 +177,17 @@ pub fn is_old_copy(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery
 }
 
 /// Returns whether the recovery seems to have kept writes that the member made in a later term
-/// than its removal of the survivor. If either was started with `--force-new-cluster`, the survivor
-/// has its own entries there. Otherwise it has received them before the removal took effect.
+/// than its removal of the survivor. Unless the survivor has received them before the removal took
+/// effect, it has its own entries there, as after `--force-new-cluster` beyond a partition.
 fn was_forced(own: &MemberReport, log: Option<&Summary>, recovery: &Recovery) -> bool {
     let mut changes = log.iter().flat_map(|log| &log.about_members);
     if let Some(removal) = changes.find(|entry| removes(entry, recovery.survivor)) {
-        // A forced survivor has removed this member, and so does not expect it.
+        // A survivor that has the removal is no longer published when its recovery is recorded. A
+        // forced one has removed this member instead, and so does not expect it.
         let is_expected = recovery.expected.iter().any(|it| it.peer.id == own.member);
-        if is_expected && !force::may_have_added(removal) {
+        let has_removal = is_expected && !recovery.had_published;
+        let is_forced = force::may_have_added(removal) || changes.any(force::may_have_added);
+        if has_removal && !is_forced {
             return false;
         }
 

@@ -239,25 +239,24 @@ fn a_forced_member_may_hold_writes_below_the_recovery_point() {
 #[test]
 fn a_survivor_has_the_writes_that_it_received_before_its_removal_took_effect() {
     let own = MemberReport { members: vec![peer(1), peer(3)], ..at(1, 2, 3) };
-    let is_lossless = |request, expects| {
+    let removal = |request, node_id| {
         let r#type = ConfChangeType::ConfChangeRemoveNode as i32;
-        let change = ConfChange { id: request, r#type, node_id: 2, ..ConfChange::default() };
-        let removal = Entry {
-            index: 1,
-            term: 1,
-            r#type: EntryType::EntryConfChange as i32,
-            data: change.encode_to_vec().into(),
-        };
-        let log = Summary { about_members: vec![removal], ..log(0, &[(1, false), (2, true)]) };
-
-        let [mut recovery] = recovery_at(3);
-        recovery.expected = vec![Expected { peer: peer(expects), ..Expected::default() }];
-        assess(&own, Some(&log), &[recovery]).is_none()
+        let change = ConfChange { id: request, r#type, node_id, ..ConfChange::default() };
+        let r#type = EntryType::EntryConfChange as i32;
+        Entry { index: 1, term: 1, r#type, data: change.encode_to_vec().into() }
+    };
+    let is_lossless = |about_members, expects, had_published| {
+        let log = Summary { about_members, ..log(0, &[(1, false), (2, true)]) };
+        let [recovery] = recovery_at(3);
+        let expected = vec![Expected { peer: peer(expects), ..Expected::default() }];
+        assess(&own, Some(&log), &[Recovery { expected, had_published, ..recovery }]).is_none()
     };
 
-    assert!(is_lossless(75, 1));
-    assert!(!is_lossless(0, 1), "this member was forced");
-    assert!(!is_lossless(75, 4), "the survivor was forced");
+    assert!(is_lossless(vec![removal(75, 2)], 1, false));
+    assert!(!is_lossless(vec![removal(75, 2)], 1, true), "the survivor lacks the removal");
+    assert!(!is_lossless(vec![removal(75, 2)], 4, false), "the survivor was forced");
+    assert!(!is_lossless(vec![removal(0, 2)], 1, false), "this member was forced");
+    assert!(!is_lossless(vec![removal(75, 2), removal(0, 4)], 1, false), "it was forced later");
 }
 
 #[test]
