@@ -6,7 +6,7 @@
 //! publication, so a member that is not published has never served, and one peer can stop it.
 //!
 //! A member that was restored alone replays its former publication while it catches up. After a
-//! restart it cannot tell whether it has served, and stops only if a majority differs from it.
+//! restart it cannot tell whether it has served, and stops only if a majority shares other data.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use api::ids::{MemberId, RaftIndex};
 use apply::Shared;
 use mutants::{Mutant, is_on};
 
-use super::{Outdated, PAUSE_MS, Query, Running, Stop, reports};
+use super::{Outdated, PAUSE_MS, Query, REPORT_MS, Running, Stop, reports};
 use crate::reports::{MemberReport, Peer};
 
 /// The time for a peer that takes part in Raft to send its report. Its disk may be slow.
@@ -65,7 +65,7 @@ impl Founder {
         let origin = match is_published {
             false if began_empty => Origin::Empty,
             false if is_restored => Origin::Restored { witnesses: 1 },
-            true if is_restored && !is_on(Mutant::RestoreCheckedOnce) => {
+            true if is_restored && voters > 2 && !is_on(Mutant::RestoreCheckedOnce) => {
                 Origin::Restored { witnesses: voters / 2 + 1 }
             }
             _ => return None,
@@ -93,7 +93,9 @@ async fn check_restored(
     commit: RaftIndex,
     needed: usize,
 ) -> Result<(), Stop> {
-    let earlier = ask_peers(host, leader).await;
+    // A member that may have served does not wait for a slow peer.
+    let limit_ms = if needed > 1 { REPORT_MS } else { PRESENT_MS };
+    let earlier = ask_peers(host, leader, limit_ms).await;
     if earlier.len() < needed {
         return Ok(());
     }
@@ -116,14 +118,16 @@ async fn check_restored(
     lower_witness(&own, &later, needed).map_or(Ok(()), |it| Err(restored_alone(&own, it)))
 }
 
-/// Returns a peer that has served, if all peers had higher revisions before the member caught up.
+/// Returns a peer that has served, and had a higher revision before the member caught up. The other
+/// peers must be higher too, or may merely be behind that one.
 fn higher_witness<'r>(
     own: &MemberReport,
     earlier: &'r [MemberReport],
     needed: usize,
 ) -> Option<&'r MemberReport> {
     let is_higher = |it: &MemberReport| it.commit <= own.commit && it.revision > own.revision;
-    one_witness(earlier.iter(), needed).filter(|_| earlier.iter().all(is_higher))
+    let witness = one_witness(earlier.iter().filter(|it| is_higher(it)), needed)?;
+    earlier.iter().all(|it| is_higher(it) || may_agree(it, witness)).then_some(witness)
 }
 
 /// Returns a peer that has served, if all peers have lower revisions after the member's report. One
@@ -140,8 +144,8 @@ fn lower_witness<'r>(
     one_witness(peers.filter(|it| it.has_quorum()), needed)
 }
 
-/// Returns one of the published voters among `peers`, if there are as many as `needed`. A member
-/// with several peer URLs has sent several reports.
+/// Returns one of the published voters among `peers`, if as many as `needed` may have the same data.
+/// A member with several peer URLs has sent several reports.
 fn one_witness<'r>(
     peers: impl Iterator<Item = &'r MemberReport>,
     needed: usize,
@@ -149,7 +153,15 @@ fn one_witness<'r>(
     let is_learner = |it: &MemberReport| it.own().is_some_and(|own| own.is_learner);
     let voters = peers.filter(|it| is_published(it) && !is_learner(it));
     let witnesses: BTreeMap<_, _> = voters.map(|it| (it.member, it)).collect();
-    witnesses.into_values().nth(needed - 1)
+    let agreeing = |one: &MemberReport| witnesses.values().filter(|it| may_agree(one, it)).count();
+    witnesses.values().copied().find(|it| agreeing(it) >= needed)
+}
+
+/// Returns whether the entries between two reports can explain the difference of their revisions.
+/// An entry raises the revision by at most one.
+fn may_agree(one: &MemberReport, other: &MemberReport) -> bool {
+    let (low, high) = if one.revision < other.revision { (one, other) } else { (other, one) };
+    high.revision.abs_diff(low.revision) <= high.commit.0.saturating_sub(low.applied.0)
 }
 
 fn restored_alone(own: &MemberReport, witness: &MemberReport) -> Stop {
@@ -168,7 +180,7 @@ async fn check_empty(host: &impl Running, leader: MemberId) -> Result<(), Stop> 
     let Some(before) = host.report().await.filter(|own| !is_published(own)) else {
         return Ok(());
     };
-    let others = ask_peers(host, leader).await;
+    let others = ask_peers(host, leader, PRESENT_MS).await;
     if others.iter().all(|other| other.revision <= before.revision) {
         return Ok(());
     }
@@ -185,11 +197,11 @@ async fn check_empty(host: &impl Running, leader: MemberId) -> Result<(), Stop> 
 }
 
 /// Returns the reports of the other members that run in this cluster.
-async fn ask_peers(host: &impl Running, leader: MemberId) -> Vec<MemberReport> {
+async fn ask_peers(host: &impl Running, leader: MemberId, present_ms: u64) -> Vec<MemberReport> {
     let view = host.view().await;
     let others = view.peers().into_iter().filter(|peer| peer.id != view.member);
     let (present, absent) = others.partition(|peer| peer.id == leader || view.is_present(peer.id));
-    let (mut seen, _) = host.survey(present, PRESENT_MS).await;
+    let (mut seen, _) = host.survey(present, present_ms).await;
     seen.extend(host.survey(absent, ABSENT_MS).await.0);
 
     let own_reports =
@@ -279,5 +291,20 @@ mod tests {
         let members = vec![Peer { id: MemberId(3), is_learner: true, ..Peer::default() }];
         let learner = MemberReport { members, ..higher(3) };
         assert_eq!(higher_witness(&own, &[higher(2), learner], 2), None);
+
+        let of_third_snapshot = peer(3, 17, Activity::Running);
+        assert_eq!(higher_witness(&own, &[higher(2), of_third_snapshot], 2), None);
+    }
+
+    #[test]
+    fn a_peer_that_is_behind_does_not_vouch_for_a_restored_member() {
+        let at = |id, index, revision| MemberReport {
+            commit: RaftIndex(index),
+            applied: RaftIndex(index),
+            ..peer(id, revision, Activity::Running)
+        };
+        let own = at(1, 30, 14);
+        assert!(higher_witness(&own, &[at(2, 30, 20), at(3, 22, 12)], 1).is_some());
+        assert_eq!(higher_witness(&own, &[at(2, 30, 20), at(3, 28, 12)], 1), None);
     }
 }
