@@ -4,8 +4,10 @@
 //! `query` and `compare` send requests to the members and fill in [`Visits`]. The other modules do
 //! no I/O: they turn the responses into findings.
 
+mod absent;
 mod backup;
 mod certificates;
+mod client_urls;
 mod cluster;
 mod compare;
 mod conditions;

@@ -10,8 +10,9 @@ use api::etcdserverpb::Member;
 use go_text::quote::shell_word;
 
 use super::{
+    client_urls,
     finding::{Finding, Level::Critical, list},
-    links, member, peer_urls,
+    links, peer_urls,
     remedy::IF_IT_FAILS,
     visits::{FailedVisit, Visits},
 };
@@ -53,7 +54,7 @@ pub(super) fn finding(visits: &Visits) -> Option<Finding> {
             false => format!("{names} could not be examined"),
         };
         let problem = format!("{count} and none of them serves, but {state}");
-        let widen = match running.iter().all(|it| member::is_given(visits, it)) {
+        let widen = match running.iter().all(|it| client_urls::is_given(visits, it)) {
             true => "",
             false => ", with the client URLs of all members in --endpoints",
         };
