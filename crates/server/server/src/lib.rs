@@ -28,6 +28,7 @@ mod solution;
 mod startup_log;
 mod stray_files;
 mod systemd;
+mod tls_refusal;
 mod tls_setup;
 mod v2http;
 

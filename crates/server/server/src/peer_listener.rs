@@ -99,7 +99,7 @@ async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<P
             {
                 transport.note_failed_handshake(remote.ip(), &error.error);
             }
-            return crate::tls_setup::log_refusal("peer", remote, &error);
+            return crate::tls_refusal::log_refusal("peer", remote, &error);
         }
         None => {
             return tracing::debug!(

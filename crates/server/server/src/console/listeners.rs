@@ -25,7 +25,7 @@ use crate::{
         guard::Link, report::Reporter, routes, series::STEP, state::State, viewer::Credentials,
     },
     listen::Listener,
-    tls_setup::log_refusal,
+    tls_refusal::log_refusal,
 };
 
 /// The connections that one listener keeps open. A browser opens up to six.

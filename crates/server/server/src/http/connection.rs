@@ -20,7 +20,7 @@ use super::{
 use crate::{
     accept,
     listen::{Bound, Surface},
-    tls_setup::log_refusal,
+    tls_refusal::log_refusal,
 };
 
 /// How long connections may finish their requests once the member stops.

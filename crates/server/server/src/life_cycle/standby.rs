@@ -136,7 +136,7 @@ impl Standby {
         let remote = socket.remote_address();
         let (stream, certificate) = match timeout(IDLE_LIMIT, acceptor.accept(socket)).await {
             Ok(Ok((stream, identity))) => (stream, identity.certificate),
-            Ok(Err(error)) => return crate::tls_setup::log_refusal("peer", remote, &error),
+            Ok(Err(error)) => return crate::tls_refusal::log_refusal("peer", remote, &error),
             Err(_) => return,
         };
         let sender = Sender { trust: self.trust.clone(), certificate };
