@@ -12,7 +12,8 @@ use super::{
     },
     quorum,
     remedy::IF_IT_FAILS,
-    visits::{FailedVisit, Visits, cause},
+    visit::{FailedVisit, cause},
+    visits::Visits,
 };
 
 /// The largest acceptable difference between clocks. etcd warns at the same threshold.

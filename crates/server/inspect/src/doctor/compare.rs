@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     query::Querier,
-    visits::{Comparison, Skipped, Visit, Visits, cause},
+    visit::{Visit, cause},
+    visits::{Comparison, Skipped, Visits},
 };
 
 const ATTEMPTS: usize = 6;

@@ -4,8 +4,10 @@ use api::etcdserverpb::AlarmType;
 
 use super::{
     finding::{Finding, Level::Critical},
+    remedy::AS_ROOT,
     storage::compaction,
-    visits::{AS_ROOT, Visit, Visits},
+    visit::Visit,
+    visits::Visits,
 };
 use crate::manual;
 

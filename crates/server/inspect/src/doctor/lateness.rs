@@ -5,7 +5,8 @@ use api::oxetcdpb::Lateness;
 
 use super::{
     finding::{Finding, Level::Warning},
-    visits::{Visit, Visits},
+    visit::Visit,
+    visits::Visits,
 };
 
 /// Adds the findings, and removes those that only describe their symptoms.

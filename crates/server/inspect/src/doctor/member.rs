@@ -15,7 +15,8 @@ use super::{
         seconds,
     },
     peer_urls,
-    visits::{FailedVisit, Visit, Visits, cause},
+    visit::{FailedVisit, Visit, cause},
+    visits::Visits,
 };
 
 /// A member is behind if it has lacked a committed entry for longer than this.

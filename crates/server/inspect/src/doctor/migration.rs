@@ -10,7 +10,8 @@ use super::{
         seconds,
     },
     old_clients::changes_for_clients,
-    visits::{Visit, Visits},
+    visit::Visit,
+    visits::Visits,
 };
 use crate::manual;
 

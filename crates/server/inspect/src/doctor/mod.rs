@@ -32,6 +32,7 @@ mod text;
 mod timeline;
 mod usage;
 mod verdict;
+mod visit;
 mod visits;
 
 use go_flags::exit::Failure;
@@ -43,7 +44,8 @@ pub use old_clients::changes_for_clients;
 pub use query::{Access, unix_ms};
 pub use remedy::Commands;
 pub use timeline::{Entry, recent_events, timeline};
-pub use visits::{Comparison, FailedVisit, Skipped, Visit, Visits, cause};
+pub use visit::{FailedVisit, Visit, cause};
+pub use visits::{Comparison, Skipped, Visits};
 
 /// Visits every member, and compares their revisions and, if `hashes` is set, their data. It
 /// blocks, and reports on standard error what it is waiting for.

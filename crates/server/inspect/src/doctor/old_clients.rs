@@ -13,7 +13,8 @@ use super::{
         list, seconds,
     },
     usage::REFUSING_MS,
-    visits::{Visit, Visits},
+    visit::Visit,
+    visits::Visits,
 };
 
 /// A client that was refused this often is not recovering by itself, as one does that logs in after

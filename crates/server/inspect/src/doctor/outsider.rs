@@ -6,7 +6,7 @@
 use api::{etcdserverpb::Member, oxetcdpb::replication::State};
 use go_text::quote::shell_word;
 
-use super::visits::{Visit, Visits};
+use super::{visit::Visit, visits::Visits};
 use crate::manual;
 
 /// Returns the entry of a server in its own member list.

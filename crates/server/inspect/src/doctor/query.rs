@@ -25,7 +25,8 @@ use tokio::{
 use super::{
     finding::list,
     remedy::Commands,
-    visits::{FailedVisit, Visit, Visits},
+    visit::{FailedVisit, Visit},
+    visits::Visits,
 };
 
 /// How long the doctor waits before it reports what it is waiting for, and between further reports.

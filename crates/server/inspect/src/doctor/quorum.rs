@@ -14,7 +14,8 @@ use super::{
     finding::{Finding, Level::Critical, list},
     links, peer_urls,
     remedy::IF_IT_FAILS,
-    visits::{FailedVisit, Visits},
+    visit::FailedVisit,
+    visits::Visits,
 };
 use crate::manual;
 

@@ -104,7 +104,7 @@ mod tests {
     use api::{etcdserverpb::Member, oxetcdpb::SharedSetting};
 
     use super::*;
-    use crate::doctor::visits::Visit;
+    use crate::doctor::visit::Visit;
 
     /// Compares members that report these values of `--auth-token`.
     fn compare(tokens: [Option<&str>; 3]) -> Vec<Finding> {

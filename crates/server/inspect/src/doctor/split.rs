@@ -12,7 +12,8 @@ use api::etcdserverpb::Member;
 use super::{
     finding::{Finding, Level::Critical, list},
     outsider,
-    visits::{Visit, Visits},
+    visit::Visit,
+    visits::Visits,
 };
 
 /// Returns a finding if the endpoints have different data. Nothing else can be judged then.

@@ -10,7 +10,8 @@ use super::{
         seconds,
     },
     remedy::LONG_TIMEOUT,
-    visits::{Visit, Visits},
+    visit::Visit,
+    visits::Visits,
 };
 
 /// The quota usage at which the doctor warns, while there is still time to compact.

@@ -17,10 +17,7 @@ use api::{
 };
 use go_text::quote::shell_word;
 
-use super::{
-    visits::{Skipped, Visit},
-    *,
-};
+use super::{visit::Visit, visits::Skipped, *};
 
 fn started(id: u64) -> Member {
     let client_urls = vec![format!("m{id}:2379")];

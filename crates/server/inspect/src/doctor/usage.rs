@@ -15,7 +15,8 @@ use super::{
         seconds,
     },
     old_clients, storage,
-    visits::{Visit, Visits},
+    visit::Visit,
+    visits::Visits,
 };
 
 /// The maximum number of prefixes that are reported.

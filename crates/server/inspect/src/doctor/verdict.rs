@@ -7,7 +7,8 @@ use super::{
         PARTLY_CHECKED,
     },
     links,
-    visits::{Skipped, Visit, Visits},
+    visit::Visit,
+    visits::{Skipped, Visits},
 };
 
 pub(super) const UNCHECKED: &str = "unchecked";
