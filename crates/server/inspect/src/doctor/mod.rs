@@ -41,7 +41,7 @@ use query::Querier;
 
 pub use finding::{Finding, Level};
 pub use old_clients::changes_for_clients;
-pub use query::{Access, unix_ms};
+pub use query::{Access, confirm_read, unix_ms};
 pub use remedy::Commands;
 pub use timeline::{Entry, recent_events, timeline};
 pub use visit::{FailedVisit, Visit, cause};

@@ -233,12 +233,7 @@ async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Vis
     if visit.status.is_learner || visit.error_for(Condition::DiskStalled).is_some() {
         return Ok(visit);
     }
-    let request = RangeRequest { count_only: true, ..kv::get("health") };
-    // These errors are returned after consensus has confirmed the read.
-    let is_confirmed = |error: Error| {
-        matches!(error.etcd(), Some(Etcd::PermissionDenied | Etcd::UserEmpty | Etcd::Corrupt))
-    };
-    visit.serves = client.with_timeout(limit).range(request).await.err().is_none_or(is_confirmed);
+    visit.serves = confirm_read(&client.with_timeout(limit)).await.is_ok();
     if visit.serves || !visit.is_inspected() {
         return Ok(visit);
     }
@@ -247,6 +242,18 @@ async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Vis
         0 => Err(error),
         _ => Ok(visit),
     })
+}
+
+/// Makes a linearizable read, and succeeds if consensus has confirmed it, even if the member then
+/// refuses it.
+pub async fn confirm_read(client: &Client) -> Result<(), Error> {
+    let request = RangeRequest { count_only: true, ..kv::get("health") };
+    let Err(error) = client.range(request).await else { return Ok(()) };
+    match error.etcd() {
+        // These errors are returned after consensus has confirmed the read.
+        Some(Etcd::PermissionDenied | Etcd::UserEmpty | Etcd::Corrupt) => Ok(()),
+        _ => Err(error),
+    }
 }
 
 async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Visit, Error> {

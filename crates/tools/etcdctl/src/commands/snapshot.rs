@@ -17,14 +17,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::{error::Error as Etcd, etcdserverpb::RangeRequest};
-use client::{client::Client, kv};
+use api::error::Error as Etcd;
+use client::client::Client;
 use go_flags::{
     Command, Group, Invocation,
     exit::{Code, Failure, Outcome},
     flag::Kind,
 };
 use go_text::{duration::GoDuration, error, size};
+use inspect::doctor::confirm_read;
 use tokio::time::timeout;
 use tracing::{instrument::WithSubscriber, subscriber::NoSubscriber};
 use vfs::{
@@ -284,14 +285,9 @@ async fn fetch(
 
 /// Returns whether the member is in contact with a leader. It does not return while that is open.
 async fn has_contact(client: Client) -> bool {
-    let Err(error) = client.range(RangeRequest { count_only: true, ..kv::get("health") }).await
-    else {
-        return true;
-    };
+    let Err(error) = confirm_read(&client).await else { return true };
 
     match error.etcd() {
-        // These errors are returned after consensus has confirmed the read.
-        Some(Etcd::PermissionDenied | Etcd::UserEmpty | Etcd::Corrupt) => true,
         // A learner confirms no read, so only its own report is left, which etcd does not give.
         Some(Etcd::NotSupportedForLearner) => client.inspect().await.is_ok_and(|report| {
             report.status.is_some_and(|status| status.leader != 0)
