@@ -13,9 +13,7 @@ pub(super) fn network() -> Vec<Entry> {
                 "no response came in time. `etcdctl` then probes the endpoint, and the `Hint:` \
                  line above the error names the cause. These are common ones",
             )
-            .client(Obstacle::Silent)
-            .client(Obstacle::Starting)
-            .client(Obstacle::Slow)
+            .client_one_of(&[Obstacle::Silent, Obstacle::Starting, Obstacle::Slow])
             .see("`etcdctl` cannot connect", "operate/emergency.md#etcdctl-cannot-connect"),
         error("reached the limit of ... connections")
             .cause(
@@ -90,8 +88,7 @@ pub(super) fn network() -> Vec<Entry> {
                 "the port does not speak gRPC in the way that the client does, for one of these \
                  reasons",
             )
-            .client(Obstacle::NeedsTls)
-            .client(Obstacle::NotGrpc),
+            .client_one_of(&[Obstacle::NeedsTls, Obstacle::NotGrpc]),
         foreign("response with status: 404").hint(hints::NOT_GRPC),
         error("cannot be reached through the proxy in HTTPS_PROXY")
             .or_in("etcd", "proxyconnect tcp")
@@ -134,8 +131,7 @@ pub(super) fn certificates() -> Vec<Entry> {
             .cause(
                 "the side that reports this does not trust the CA of the other side's certificate",
             )
-            .client(Obstacle::UnknownCa)
-            .client(Obstacle::EmptyCaFile)
+            .client_one_of(&[Obstacle::UnknownCa, Obstacle::EmptyCaFile])
             .flaw(Flaw::UnknownCa),
         error("x509: certificate has expired or is not yet valid")
             .cause("the other side's certificate, or its CA, is not valid at this host's time")

@@ -13,6 +13,8 @@ use crate::{
 pub(super) const GAP: &str = "...";
 
 const WIDTH: usize = 100;
+/// Begins a paragraph that is an item of a list.
+const ITEM: &str = "- ";
 
 pub(super) struct Text {
     pub(super) words: &'static str,
@@ -81,8 +83,7 @@ impl Entry {
 
     /// Adds a remedy with a label that says when it applies. Each of its lines is a sentence.
     pub(super) fn remedy_for(mut self, label: &str, remedy: &str) -> Entry {
-        let sentences: Vec<String> = remedy.lines().map(sentence).collect();
-        self.paragraphs.push(format!("**{label}:** {}", sentences.join(" ")));
+        self.paragraphs.push(format!("**{label}:** {}", sentences(remedy)));
         self.has_remedy = true;
         self
     }
@@ -94,9 +95,16 @@ impl Entry {
 
     /// Adds what `etcdctl` and the doctor say about an endpoint. A detail in `obstacle` is empty.
     pub(super) fn client(self, obstacle: Obstacle) -> Entry {
-        let (cause, remedy) = obstacle::explain(&obstacle);
-        let lines = format!("the endpoint {}\n{remedy}", cause.replace(" ()", ""));
-        self.remedy_for("For a client", &lines)
+        self.remedy_for("For a client", &explanation(&obstacle))
+    }
+
+    /// Like [`Entry::client`], for an error with several causes. They form a list under one label.
+    pub(super) fn client_one_of(mut self, obstacles: &[Obstacle]) -> Entry {
+        let item = |obstacle| format!("{ITEM}{}", sentences(&explanation(obstacle)));
+        self.paragraphs.push("**For a client:**".to_owned());
+        self.paragraphs.extend(obstacles.iter().map(item));
+        self.has_remedy = true;
+        self
     }
 
     /// Adds what the doctor advises if a member gets this error from another.
@@ -142,6 +150,17 @@ impl Entry {
     }
 }
 
+/// Returns the cause of an obstacle and its remedy, each on a line.
+fn explanation(obstacle: &Obstacle) -> String {
+    let (cause, remedy) = obstacle::explain(obstacle);
+    format!("the endpoint {}\n{remedy}", cause.replace(" ()", ""))
+}
+
+/// Makes a sentence of each line, and joins them.
+fn sentences(lines: &str) -> String {
+    lines.lines().map(sentence).collect::<Vec<_>>().join(" ")
+}
+
 /// Adds the capital letter and the full stop that a part of a message lacks.
 fn sentence(text: &str) -> String {
     let (first, rest) = text.split_at(1);
@@ -164,11 +183,13 @@ fn with_flags_as_code(text: &str) -> String {
 }
 
 fn wrapped(text: &str) -> String {
+    let indent = if text.starts_with(ITEM) { "  " } else { "" };
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {
         match lines.last_mut() {
             Some(line) if line.len() + word.len() < WIDTH => line.push_str(&format!(" {word}")),
-            _ => lines.push(word.to_owned()),
+            Some(_) => lines.push(format!("{indent}{word}")),
+            None => lines.push(word.to_owned()),
         }
     }
     lines.join("\n")
