@@ -150,7 +150,7 @@ test("the search finds what people type", async (t) => {
   await t.test("the internals and the help for the v2 API are left out", async () => {
     /** @type {string[]} */
     const indexed = await page.evaluate("window.search.doc_urls");
-    const omitted = /internals\/|ARCHITECTURE|CONTRIBUTING|development-builds\.|#etcdctl_api2-/;
+    const omitted = /internals\/|ARCHITECTURE|CONTRIBUTING|#etcdctl_api2-/;
     assert.deepEqual(indexed.filter((url) => omitted.test(url)), []);
     assert.ok(indexed.includes("docs/reference/commands.html#etcdctl-member-add"));
     assert.match(await (await fetch(`${site.url}etcdctl-v2.html`)).text(), /#etcdctl_api2-/);

@@ -6,7 +6,7 @@ use proc_macro2::{Delimiter, Group, Spacing, TokenStream, TokenTree};
 /// rustfmt's `max_width`.
 const WIDTH: usize = 100;
 /// The page that maps formats and capabilities to commits.
-const BUILDS: &str = "docs/reference/development-builds.md";
+const BUILDS: &str = "docs/internals/development-builds.md";
 /// The code of a member, apart from the crate `conditions`.
 const OF_MEMBER: [&str; 4] =
     ["crates/net/", "crates/recovery/", "crates/server/", "crates/storage/"];
