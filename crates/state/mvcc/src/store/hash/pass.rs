@@ -1,7 +1,28 @@
-//! Computes the hash of a compaction in steps, together with the [`Spans`] for the next one.
+//! Computes the hash of a compaction in steps, together with the [`Spans`] for the next one
+//! (`docs/internals/storage.md`, "The hash of a compaction").
 //!
 //! It first goes over the old spans, and reads the remaining rows of those that have lost some. It
 //! then scans the rows after them, which are all rows if there are no spans.
+//!
+//! In this example, a span has two rows. The previous compaction was at 7, and this one is at 11.
+//! The [`Survey`] has found that 4, 6 and 7 are superseded, and that 10 and 11 are newest.
+//!
+//! ```text
+//! revision   key        old span   what the pass does      hashed   new span
+//! 2, 3       a, b       first      reuses the checksum     yes      first
+//! 4          c          second     skips it                no
+//! 5          d          second     reads the row again     yes      second
+//! 6, 7       e, f       third      drops the span unread   no
+//! 8          c                     scans it                yes
+//! 9          delete e              scans it                yes
+//! 10         f                     scans it                yes      second
+//! 11         c                     scans it                yes      third
+//! ```
+//!
+//! The hash has two parts. Up to the previous compaction, it covers the same rows as the new spans,
+//! so `old` is taken from their builder. After it, `new` covers every row, even a superseded one or
+//! a tombstone. CRCs depend on order, so the builder gets everything in the order of revisions, and
+//! the scan begins only when no planned part is left.
 
 use std::{collections::VecDeque, iter::Peekable, mem, ops::ControlFlow, vec};
 

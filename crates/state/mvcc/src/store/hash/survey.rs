@@ -1,5 +1,23 @@
 //! Finds the versions that a compaction's hash must read, in the chunks of the index that have
 //! changed since the [`Spans`] were computed.
+//!
+//! For each changed key, it compares the version at the revision of the spans with that at `at`.
+//! In the example of `pass.rs`, those revisions are 7 and 11:
+//!
+//! ```text
+//! key   history                 at 7   at 11   superseded   newest
+//! a     put 2                   not visited, like b and d
+//! c     put 4, put 8, put 11    4      11      4            11
+//! e     put 6, delete 9         6      none    6
+//! f     put 7, put 10           7      10      7            10
+//! ```
+//!
+//! A key that has changed only after `at` has the same version at both, and adds nothing. Without
+//! spans, every key counts as changed, and `newest` gets the version of each that exists at `at`.
+//!
+//! If no key exists at `at` or is deleted in it, etcd instead hashes the versions that the previous
+//! compaction has kept. That is known only at the end of the walk, so they are collected in `left`
+//! until a key rules the case out.
 
 use std::ops::ControlFlow;
 
