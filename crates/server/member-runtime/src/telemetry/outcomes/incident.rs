@@ -1,5 +1,20 @@
 //! Decides whether the requests that failed or were slow amount to an incident, and whether it is
 //! over. These requests are called *affected*, and `ok` is the running count of all others.
+//!
+//! The [`History`] has only the seconds in which an affected request ended, for a minute before the
+//! last. It stores no verdict. Each query judges the periods from one of those seconds to the last,
+//! and reports the longest that is an incident and is not over.
+//!
+//! For example, a client sends puts at 10, 15 and 20 s, and each times out after 5 s. From 25 s on,
+//! that is an incident: its requests have ended in three different seconds, have begun over at
+//! least 3 s, and are at least 5% of all. Any of these ends it:
+//!
+//! - **Successes.** Here the first one does, because there was none during the incident. If only
+//!   one request in five had failed, it would take about 20 in a row and 2 s without a failure,
+//!   because five failures were to be expected beside that many.
+//! - **Silence.** The failures were 5 s apart, so the next is due at 30 s, and overdue after 35 s.
+//! - **A leader** that the member finds after 20 s, when the last affected request began. The third
+//!   since 10 s does not count, so an incident continues while elections repeat.
 
 use std::collections::VecDeque;
 
