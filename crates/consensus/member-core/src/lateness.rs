@@ -12,6 +12,17 @@
 //! - A follower *accuses* its leader if 30% of its recent ticks were late. The leader is **slow**
 //!   if a quorum accuses it, and `--replace-slow-leader` then replaces it (`replacement.rs`).
 //!
+//! For example, A leads the voters B and C. By default, a tick is 100 ms, an election timeout is 10
+//! ticks, and the last 50 ticks are remembered.
+//!
+//! - B loses its network. Its ticks are late from the third after the last heartbeat. It hears no
+//!   report from A and C, which are a quorum, so it is cut off at the twelfth.
+//! - A freezes instead. B and C are both late, and report that at their fourth tick. Only A has not
+//!   reported, and is no quorum, so neither is cut off. An ordinary election follows.
+//! - A's link stalls now and then, until 15 of the remembered ticks are late at both B and C. Each
+//!   accuses A, and has a quorum with the other's report. Both call A slow, as long as they follow
+//!   it and have had a heartbeat within the election timeout.
+//!
 //! Time is counted in ticks, because those of a paused member are not repeated. To Raft, all that
 //! follows from a verdict looks like lost messages and an early timeout, so safety cannot suffer.
 
