@@ -18,7 +18,8 @@
 //!
 //! **Invariants**
 //! - The restore point, and with it the release of the WAL, advances only over objects that a
-//!   listing has shown and that the leader has read back. The response to an upload does not count.
+//!   listing has shown. The response to an upload does not count. The leader also reads them back,
+//!   whereas the other members rely on the listing.
 //! - A member continues a timeline only if its own Raft log has the entry that the timeline ends
 //!   with, and if its cluster has one of the timeline's peer addresses. It never writes to or
 //!   deletes from any other timeline.

@@ -1,4 +1,26 @@
 //! A round of the shipper: it lists the backup, and passes the listing from one job to the next.
+//!
+//! 1. `list` requests the listing. Usually that begins at or within this cluster's timeline. An
+//!    *audit* lists the whole backup, as does a member that has yet to find its place in it.
+//! 2. `listed` updates the cached listing. If one that began within the timeline shows a new gap,
+//!    or no longer leads to the restore point, the round starts again as an audit.
+//! 3. `review` (`join.rs`) compares the listed timelines with the Raft log, and joins or begins
+//!    one. A member that writes none takes its restore point from the listing, and is done.
+//! 4. `find_missing` has the leader upload again what the listing should have shown by now.
+//! 5. `settle` reads new segments back, determines the restore point and what the WAL must keep,
+//!    and starts full backups and upkeep. It runs again after each read of segments.
+//!
+//! For example, a leader's timeline has a full backup, and is confirmed up to entry 100:
+//!
+//! ```text
+//!                                              restore point   WAL kept from
+//! 101-110 and 111-120 are uploaded             100             100
+//! they are combined, and 101-120 is listed     100             100
+//! 101-120 is read back                         120             120
+//! ```
+//!
+//! Entry 120 itself stays in the WAL, because a leader recognizes its timeline by that entry. The
+//! restore point is derived anew each time, so it moves back if an object that it needs is lost.
 
 use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
