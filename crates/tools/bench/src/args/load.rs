@@ -395,4 +395,8 @@ pub(crate) struct KubernetesArgs {
     /// default is never.
     #[arg(long, default_value = "0", value_parser = duration)]
     pub(crate) compact_interval: Duration,
+    /// List the requests that take longer than this in the JSON report, with their times. The
+    /// default is to list none.
+    #[arg(long, default_value = "0", value_parser = duration)]
+    pub(crate) list_slower_than: Duration,
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     fmt,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 /// Longer latencies are recorded as this value.
@@ -16,6 +16,8 @@ const LATENCY_MAX: Duration = Duration::from_secs(3600);
 const LATENCY_DIGITS: u8 = 3;
 /// The most distinct errors that are counted separately. The rest are counted together.
 const ERROR_KINDS_MAX: usize = 64;
+/// The most slow requests that are listed.
+const SLOW_REQUESTS_MAX: usize = 1_000_000;
 
 /// A latency histogram in nanoseconds.
 #[derive(Clone, Debug)]
@@ -83,6 +85,13 @@ pub(crate) struct Second {
     pub(crate) max_us: f64,
 }
 
+/// A request whose time can be compared with the logs of the members.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SlowRequest {
+    pub(crate) ended_unix_us: u64,
+    pub(crate) latency_us: u64,
+}
+
 /// The number of errors with one code and text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ErrorCount {
@@ -110,6 +119,9 @@ pub(crate) struct Recorder {
     /// The number and the latencies of the current second.
     current: (u64, Latencies),
     seconds: Vec<Second>,
+    /// Operations that take longer than this are listed.
+    pub(crate) slow_above: Option<Duration>,
+    slow_requests: Vec<SlowRequest>,
     response_bytes: u64,
     /// The number of operations that have succeeded or failed.
     pub(crate) finished: u64,
@@ -126,6 +138,8 @@ impl Recorder {
             errors: BTreeMap::new(),
             current: (0, Latencies::new()),
             seconds: Vec::new(),
+            slow_above: None,
+            slow_requests: Vec::new(),
             response_bytes: 0,
             finished: 0,
         }
@@ -135,6 +149,10 @@ impl Recorder {
     pub(crate) fn done(&mut self, start: Instant, now: Instant, response_bytes: usize) {
         let latency = now.saturating_duration_since(start);
         self.latencies.record(latency);
+        if self.slow_above.is_some_and(|limit| latency > limit) {
+            self.list_slow(latency);
+        }
+
         let second = now.saturating_duration_since(self.begun).as_secs();
         if second != self.current.0 {
             self.seconds.extend(self.current_second());
@@ -145,6 +163,16 @@ impl Recorder {
         self.response_bytes += response_bytes as u64;
         self.finished += 1;
         self.last = now;
+    }
+
+    fn list_slow(&mut self, latency: Duration) {
+        if self.slow_requests.len() < SLOW_REQUESTS_MAX {
+            let ended = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+            self.slow_requests.push(SlowRequest {
+                ended_unix_us: ended.as_micros() as u64,
+                latency_us: latency.as_micros() as u64,
+            });
+        }
     }
 
     /// Returns the summary of the current second, unless it has no operations.
@@ -201,6 +229,7 @@ impl Recorder {
             ratios: BTreeMap::new(),
             errors: errors.collect(),
             seconds_of: self.seconds.iter().copied().chain(self.current_second()).collect(),
+            slow_requests: self.slow_requests.clone(),
         }
     }
 }
@@ -252,6 +281,8 @@ pub(crate) struct Outcome {
     pub(crate) errors: Vec<ErrorCount>,
     /// The seconds in which at least one operation completed.
     pub(crate) seconds_of: Vec<Second>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) slow_requests: Vec<SlowRequest>,
 }
 
 #[cfg(test)]
@@ -321,6 +352,21 @@ mod tests {
             outcome.errors.iter().map(|e| (e.code.as_str(), e.text.as_str(), e.count)).collect();
         assert_eq!(errors, [("Unavailable", "no leader", 2), ("Transport", "reset", 1)]);
         assert_eq!(outcome.broken().expect("one").text, "reset");
+    }
+
+    #[test]
+    fn requests_above_the_limit_are_listed_only_if_there_is_one() {
+        let begun = Instant::now();
+        let listed = |limit_ms: Option<u64>| {
+            let mut recorder = Recorder::new(begun);
+            recorder.slow_above = limit_ms.map(Duration::from_millis);
+            for ms in [10, 50, 70] {
+                recorder.done(begun, begun + Duration::from_millis(ms), 0);
+            }
+            Vec::from_iter(recorder.outcome().slow_requests.iter().map(|it| it.latency_us))
+        };
+        assert_eq!(listed(Some(50)), [70_000]);
+        assert!(listed(None).is_empty());
     }
 
     #[test]

@@ -175,6 +175,9 @@ impl Load for ControlPlane {
 
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
         self.state.borrow_mut().run = Some(Rc::clone(run));
+        let limit = self.args.list_slower_than;
+        run.recorder.borrow_mut().slow_above = (!limit.is_zero()).then_some(limit);
+
         let running = Rc::new(Cell::new(self.args.load.clients));
         // Missing events must be reported as such, before the run counts as stalled.
         let max_wait = self.args.load.stall() / 2;
