@@ -20,6 +20,7 @@ import (
 var (
 	small    = fault.Speed{IOPS: 500, Latency: time.Millisecond}
 	smallest = fault.Speed{IOPS: 120, Latency: 3 * time.Millisecond}
+	ordinary = fault.Speed{IOPS: 3000, Latency: time.Millisecond}
 	distant  = fault.Speed{IOPS: 3000, Latency: 20 * time.Millisecond}
 )
 
@@ -38,7 +39,9 @@ type testCase struct {
 	// usesGenerator is set if the load comes from `oxetcd bench`.
 	usesGenerator bool
 	fileSystem    fault.FileSystem
-	measure       measurement
+	// prepare runs before the volumes are limited.
+	prepare func(*testbed, context.Context)
+	measure measurement
 }
 
 var cases = []testCase{
@@ -56,6 +59,8 @@ var cases = []testCase{
 	{name: "epoch-unlimited", measure: measureEpoch},
 	{name: "xfs-3000", rate: 200, fileSystem: fault.XFS, usesGenerator: true, measure: measureKubernetes(3000)},
 	{name: "xfs-30000", rate: 200, fileSystem: fault.XFS, usesGenerator: true, measure: measureKubernetes(30_000)},
+	{name: "stalls-3000", speed: ordinary, rate: 200, followers: 2, usesGenerator: true, prepare: (*testbed).fillWAL, measure: measureStalls},
+	{name: "stalls-500", speed: small, rate: 200, followers: 2, usesGenerator: true, prepare: (*testbed).fillWAL, measure: measureStalls},
 }
 
 func (t testCase) run(s launcher.Server, dir string) (r result) {
@@ -79,6 +84,9 @@ func (t testCase) runOn(tb *testbed) result {
 		}
 		if t.followers > 0 {
 			tb.grow(ctx)
+		}
+		if t.prepare != nil {
+			t.prepare(tb, ctx)
 		}
 	})
 

@@ -12,13 +12,25 @@ import (
 	"oxetcd/tests/launcher/step"
 )
 
-// generator is the binary of oxetcd, which sends the load to both servers. It is empty without -oxetcd.
+// generator is the binary of oxetcd, which sends the load to both servers. It may be empty.
 var generator string
 
 // A report has the fields of the generator's report that the table shows.
 type report struct {
-	Outcome struct{ Counters map[string]float64 }
-	Costs   struct {
+	Outcome struct {
+		Counters map[string]float64
+		Ops      float64
+		Latency  struct {
+			P99  float64 `json:"p99_us"`
+			P999 float64 `json:"p999_us"`
+			Max  float64 `json:"max_us"`
+		}
+		SlowRequests []struct {
+			Ended   int64 `json:"ended_unix_us"`
+			Latency int64 `json:"latency_us"`
+		} `json:"slow_requests"`
+	}
+	Costs struct {
 		BytesPerRequest float64 `json:"disk_bytes_per_op"`
 	}
 }

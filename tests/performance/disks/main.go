@@ -26,6 +26,7 @@ var (
 	epochs   = flag.Int("epochs", 20, "the `count` of epochs by which a new store is aged")
 	quiet    = flag.Duration("quiet", 15*time.Second, "how long puts are measured before an event")
 	patience = flag.Duration("patience", 5*time.Minute, "the time limit of each event and each epoch")
+	length   = flag.Duration("length", 10*time.Minute, "how long the stalls are measured")
 	stores   = flag.String("stores", "", "a `directory` that keeps the aged data directories oxetcd and etcd for later runs")
 	logs     = flag.String("logs", "", "a `directory` that keeps the server logs")
 
@@ -38,13 +39,14 @@ var (
 func main() {
 	log.SetFlags(0)
 	chosen := launcher.Choice("cases", cases, func(c testCase) string { return c.name })
+	flag.StringVar(&generator, "generator", "", "the oxetcd `binary` that sends the Kubernetes workload, if not that of -oxetcd")
 	servers := launcher.ParseServers()
-	if *objects < 100 || *epochs < 1 || *quiet <= 0 || *patience <= 0 {
-		log.Fatal("-objects must be at least 100, and -epochs, -quiet and -patience must be positive")
+	if *objects < 100 || *epochs < 1 || *quiet <= 0 || *patience <= 0 || *length <= 0 {
+		log.Fatal("-objects must be at least 100, and -epochs, -quiet, -patience and -length must be positive")
 	}
 
 	if servers[0].Name == "oxetcd" {
-		generator = servers[0].Binary
+		generator = cmp.Or(generator, servers[0].Binary)
 	}
 
 	work := launcher.Isolate(os.Environ()...)
@@ -72,7 +74,7 @@ func main() {
 		log.Fatalf("\n%s\nFAIL: %d problems", strings.Join(problems, "\n"), len(problems))
 	}
 	if tables.Rows == 0 {
-		log.Fatal("these cases need -oxetcd")
+		log.Fatal("these cases need -oxetcd or -generator")
 	}
 	log.Print("\nPASS")
 }

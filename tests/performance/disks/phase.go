@@ -26,6 +26,8 @@ type phase struct {
 	members  []*launcher.Member
 	workload workload
 	rate     float64
+	// planned is the time that the event may take in addition to -patience.
+	planned time.Duration
 
 	// abandon ends the load at once, and the requests in flight do not count.
 	abandon context.CancelFunc
@@ -57,7 +59,7 @@ func (p *phase) observe(event func(context.Context)) {
 	}
 
 	began := time.Now()
-	p.err = step.Try(func() { bounded(event) })
+	p.err = step.Try(func() { within(p.planned+*patience, event) })
 	p.duration = time.Since(began)
 	finish()
 	p.running.Wait()

@@ -125,17 +125,21 @@ func revision(ctx context.Context, m *launcher.Member) int64 {
 }
 
 // bounded gives the work a context that ends after -patience.
-func bounded(work func(context.Context)) {
-	ctx, cancel := context.WithTimeout(context.Background(), *patience)
+func bounded(work func(context.Context)) { within(*patience, work) }
+
+func within(limit time.Duration, work func(context.Context)) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	work(ctx)
 }
 
 func run(args ...string) {
-	bounded(func(ctx context.Context) {
-		output, err := launcher.Command(ctx, args...).CombinedOutput()
-		step.Require(err == nil, "%s failed: %v: %s", args[0], err, output)
-	})
+	bounded(func(ctx context.Context) { runUntil(ctx, args...) })
+}
+
+func runUntil(ctx context.Context, args ...string) {
+	output, err := launcher.Command(ctx, args...).CombinedOutput()
+	step.Require(err == nil, "%s failed: %v: %s", args[0], err, output)
 }
 
 // retry repeats a step until it succeeds or the context ends.

@@ -31,10 +31,18 @@ var (
 	// This only shows whether the bytes cover whole cycles.
 	compactions = metric{"Compactions", 1, math.Inf(1)}
 
+	p99Request     = metric{"p99, ms", 2, 50}
+	p999Request    = metric{"p99.9, ms", 2, 50}
+	slowestRequest = metric{"Slowest request, ms", 2, 50}
+	cpuPerRequest  = metric{"CPU per request, µs", 1.25, 20}
+
 	// These have bounds of their own, in checkBounded.
 	overdueRows   = metric{"Most overdue rows", 1, math.Inf(1)}
 	backendGrowth = metric{"Late growth of the backend, MB", 1, math.Inf(1)}
 )
+
+// unjudged returns a metric that only appears in the table.
+func unjudged(title string) metric { return metric{title, 1, math.Inf(1)} }
 
 type reading struct {
 	metric
