@@ -4,7 +4,8 @@
 //!                  this is done                                before this
 //! a write       1  a quorum has synced the entry to its WAL    any member applies it
 //!               2  this member has applied the entry           its client gets a response
-//!               3  its changes and index are in the backend    the WAL records a later snapshot
+//!               3  its changes and index are in the backend,   the WAL records a later snapshot
+//!                  and that snapshot's .snap file is synced
 //!               4  that snapshot record is synced              earlier WAL segments are purged
 //!
 //! a vote        5  the term and vote are synced to the WAL     the candidate receives the vote
@@ -25,10 +26,11 @@
 //! ```
 //!
 //! `raft-node` (`node/ready.rs`) enforces rules 1, 5, 6 and 12, and [`crate::apply`] enforces 2
-//! and 10. `backend::Window` and [`crate::snapshots`] enforce 3, [`crate::wal_writer`] enforces 4,
-//! 8 and 9, and the receiver of the database enforces 7. After a crash between 9 and 10, startup
-//! finds a record that the backend does not cover, and installs the received database. For rule 13,
-//! [`crate::store::Parts::flush`] waits for [`crate::consensus::Job::Durable`].
+//! and 10. `backend::Window` and [`crate::snapshots`] enforce 3 for the backend,
+//! [`crate::wal_writer`] enforces the rest of it, 4, 8 and 9, and the receiver of the database
+//! enforces 7. After a crash between 9 and 10, startup finds a record that the backend does not
+//! cover, and installs the received database. For rule 13, [`crate::store::Parts::flush`] waits for
+//! [`crate::consensus::Job::Durable`].
 //!
 //! The function below panics if its rule is violated, because continuing would lose data.
 

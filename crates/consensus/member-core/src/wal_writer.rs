@@ -5,31 +5,45 @@
 //! ```text
 //! Persist (any number)   one write and sync -> Persisted
 //! SyncCommit             one write and sync, which it shares with adjacent Persist jobs
-//! RecordSnapshot         .snap file -> SnapshotFileWritten, WAL record -> Released
 //! Restore                .snap file -> SnapshotFileWritten, WAL record -> SnapshotRecorded
-//!   and the next Persist one write and sync -> Persisted, sync -> Restored
+//!   and the next Persist one write and sync -> Persisted, sync -> Restored, and a purge is due
+//! RecordSnapshot         none, but its .snap file is due
+//! Done with that file    WAL record -> Released, and a purge is due
+//! Done with a purge      -> Purged
 //! ```
 //!
 //! Each step changes the disk once, so that the simulator can crash a member between any two of
-//! them.
+//! them. The work that is due is a [`Chore`], which the caller runs beside the later jobs. While
+//! the disk is nearly full, chores are steps instead, so that writes cannot outrun the purges.
 //!
 //! Invariants:
-//! - Jobs become durable in the order in which they were submitted.
+//! - Readies and snapshots from the leader become durable in the order in which they were
+//!   submitted. A local snapshot may be recorded later, or not at all if a newer one supersedes it.
+//! - A `.snap` file is durable before its record is written.
 //! - A snapshot record, and a commit index that covers it, are durable before any file that it
 //!   supersedes is deleted.
 //! - The backend installs a snapshot from the leader only when a restart would open the WAL at that
 //!   snapshot. The record takes effect only with the commit index of the following ready.
 
+mod chores;
+
 use std::{error::Error, path::PathBuf, sync::Arc};
 
 use api::{
-    ids::RaftIndex,
+    ids::{RaftIndex, Term},
     raftpb::{Entry, HardState, Snapshot, SnapshotMetadata},
     walpb,
 };
 use mutants::{Mutant, is_on};
-use vfs::{File, Fs};
+use vfs::Fs;
 use wal::{Preparation, Prepared, Stats, Wal};
+
+use self::chores::Work;
+pub use self::chores::{Chore, Done, Purged};
+use crate::apply::At;
+
+const FILE_FAILED: &str = "failed to write a snapshot file";
+const RECORD_FAILED: &str = "failed to record a snapshot in the WAL";
 
 #[derive(Debug)]
 pub struct PersistRequest {
@@ -57,6 +71,8 @@ pub enum WalJob<T> {
     Restore(Box<Snapshot>, T),
     /// Accept the next segment, which was prepared in the background.
     Prepared(Prepared),
+    /// Accept the result of the running [`Chore`].
+    Done(Done),
 }
 
 pub enum WalStep<T> {
@@ -70,24 +86,16 @@ pub enum WalStep<T> {
     SnapshotFileWritten,
     /// The disk had no space for the file of a local snapshot, so the WAL keeps its entries.
     SnapshotSkipped,
+    /// A snapshot from the leader has arrived while the file of a local one was being written.
+    SnapshotSuperseded,
     /// A snapshot from the leader is recorded in the WAL. It takes effect with the next ready.
     SnapshotRecorded,
-    /// A restart will open the WAL at this snapshot, so earlier segments are no longer needed.
-    Released(RaftIndex, Purged),
+    /// A restart will open the WAL at this local snapshot, so earlier segments are no longer
+    /// needed.
+    Released(At),
     /// A snapshot from the leader has taken effect in the WAL, and the backend may now install it.
-    Restored(RaftIndex, Purged, T),
-}
-
-/// The old files that were deleted after a snapshot.
-#[derive(Default)]
-pub struct Purged {
-    /// Deleted segments that are still open. Closing them frees their blocks, which takes too long
-    /// for the thread that writes the WAL.
-    pub open: Vec<Box<dyn File>>,
-    pub segments: usize,
-    pub snapshots: usize,
-    /// The error that stopped the purge. It is tried again after the next snapshot.
-    pub error: Option<Box<dyn Error + Send + Sync>>,
+    Restored(RaftIndex, T),
+    Purged(Purged),
 }
 
 /// The number of files of each kind to retain. 0 retains all of them.
@@ -127,14 +135,26 @@ pub struct WalWriter<T> {
     batch: Batch,
     next: Option<NextStep<T>>,
     /// The snapshot from the leader that takes effect with the next ready.
-    restoring: Option<(RaftIndex, T)>,
+    restoring: Option<(At, T)>,
+    /// The index of the last snapshot from the leader.
+    restored: RaftIndex,
+    /// The last snapshot that has taken effect since the start.
+    released: Option<At>,
+    /// The newest local snapshot, until its chore has been concluded.
+    unwritten: Option<Box<Snapshot>>,
+    is_purge_due: bool,
+    is_chore_running: bool,
+    /// Whether [`WalWriter::take_back_chores`] was called.
+    is_closing: bool,
 }
 
-/// The next step of a job that has several. Only a snapshot from the leader has a token.
+/// The next step of a job that has several.
 enum NextStep<T> {
-    Write(Box<Snapshot>, Option<T>),
-    Record(walpb::Snapshot, Option<T>),
-    Follow(RaftIndex, T),
+    Write(Box<Snapshot>, T),
+    Record(walpb::Snapshot, T),
+    Follow(At, T),
+    Run(Chore),
+    Conclude(Done),
 }
 
 #[derive(Default)]
@@ -167,10 +187,22 @@ impl Batch {
 impl<T> WalWriter<T> {
     /// Creates a writer without pending work. The directory `snap_dir` must exist.
     pub fn new(wal: Wal, fs: Arc<dyn Fs>, snap_dir: PathBuf, keep: Keep) -> WalWriter<T> {
-        let batch = Batch::default();
-        let next = None;
-        let restoring = None;
-        WalWriter { wal, fs, snap_dir, keep, is_shrunk: false, batch, next, restoring }
+        WalWriter {
+            wal,
+            fs,
+            snap_dir,
+            keep,
+            is_shrunk: false,
+            batch: Batch::default(),
+            next: None,
+            restoring: None,
+            restored: RaftIndex(0),
+            released: None,
+            unwritten: None,
+            is_purge_due: false,
+            is_chore_running: false,
+            is_closing: false,
+        }
     }
 
     /// Takes the next step, or returns `None` when all jobs are finished. Consecutive
@@ -180,7 +212,7 @@ impl<T> WalWriter<T> {
         &mut self,
         jobs: &mut impl Iterator<Item = WalJob<T>>,
     ) -> Result<Option<WalStep<T>>, WalError> {
-        if let Some(next) = self.next.take() {
+        if let Some(next) = self.next.take().or_else(|| self.own_chore()) {
             return self.resume(next).map(Some);
         }
 
@@ -196,11 +228,15 @@ impl<T> WalWriter<T> {
                 }
                 WalJob::Persist(request) => {
                     self.batch.add(request);
-                    let Some((index, token)) = self.restoring.take() else { continue };
-                    NextStep::Follow(index, token)
+                    let Some((at, token)) = self.restoring.take() else { continue };
+                    NextStep::Follow(at, token)
                 }
-                WalJob::RecordSnapshot(snapshot) => NextStep::Write(snapshot, None),
-                WalJob::Restore(snapshot, token) => NextStep::Write(snapshot, Some(token)),
+                WalJob::RecordSnapshot(snapshot) => {
+                    let Some(next) = self.accept_snapshot(snapshot) else { continue };
+                    next
+                }
+                WalJob::Restore(snapshot, token) => NextStep::Write(snapshot, token),
+                WalJob::Done(done) => NextStep::Conclude(done),
             };
 
             // Earlier readies must be durable first.
@@ -223,7 +259,28 @@ impl<T> WalWriter<T> {
 
     /// Returns the task that prepares the next segment, unless that has been started already.
     pub fn preparation(&mut self) -> Option<Preparation> {
-        self.wal.preparation()
+        if self.is_closing { None } else { self.wal.preparation() }
+    }
+
+    /// Returns the chore that is due, unless one is running. Its result must be passed back as
+    /// [`WalJob::Done`]. This is called after the last step.
+    pub fn chore(&mut self) -> Option<Chore> {
+        if self.is_chore_running {
+            return None;
+        }
+        let work = match std::mem::take(&mut self.is_purge_due) {
+            true => self.purge(),
+            false => Work::WriteSnapshot(self.unwritten.clone()?),
+        };
+        self.is_chore_running = true;
+        Some(Chore { fs: self.fs.clone(), snap_dir: self.snap_dir.clone(), work })
+    }
+
+    /// Makes the following steps finish all chores, before the WAL is closed. The last one that was
+    /// handed out must have ended. If its result has not arrived, it is repeated.
+    pub fn take_back_chores(&mut self) {
+        self.is_closing = true;
+        self.is_purge_due |= std::mem::take(&mut self.is_chore_running);
     }
 
     /// Retains this entry and all later ones, even if a restart would not need them, because a
@@ -235,13 +292,11 @@ impl<T> WalWriter<T> {
     /// Switches to segments of `segment_bytes`. With `is_shrunk`, it also deletes every segment as
     /// soon as neither a restart nor a backup needs it, unless all are to be kept. The WAL then
     /// reuses a small amount of space, so that a member with a nearly full disk can still write.
-    pub fn shrink(&mut self, is_shrunk: bool, segment_bytes: u64) -> Result<Purged, WalError> {
+    pub fn shrink(&mut self, is_shrunk: bool, segment_bytes: u64) -> Result<(), WalError> {
         self.is_shrunk = is_shrunk;
+        self.is_purge_due = true;
         self.wal.suspend_padding(is_shrunk);
-        self.wal.set_segment_bytes(segment_bytes).attempt("failed to resize the WAL segment")?;
-        let mut purged = Purged::default();
-        purged.error = self.purge(&mut purged).err();
-        Ok(purged)
+        self.wal.set_segment_bytes(segment_bytes).attempt("failed to resize the WAL segment")
     }
 
     pub fn is_shrunk(&self) -> bool {
@@ -276,83 +331,108 @@ impl<T> WalWriter<T> {
         Ok(ready.map(|ready| WalStep::Persisted { ready, bytes }))
     }
 
+    /// Returns the step for a chore that is due, if the writer has to run it itself.
+    fn own_chore(&mut self) -> Option<NextStep<T>> {
+        if self.is_shrunk || self.is_closing { self.chore().map(NextStep::Run) } else { None }
+    }
+
+    /// Makes the file of a local snapshot due, in place of an older one that has not been begun.
+    fn accept_snapshot(&mut self, snapshot: Box<Snapshot>) -> Option<NextStep<T>> {
+        let record = record_of(&snapshot);
+        if is_on(Mutant::RecordBeforeSnapshotFile) {
+            let _ignored = self.wal.save_snapshot(&record);
+        }
+        if is_on(Mutant::PurgeBeforeRecord) {
+            self.wal.release_to(RaftIndex(record.index));
+            self.is_purge_due = true;
+        }
+        self.unwritten = Some(snapshot);
+        self.own_chore()
+    }
+
     fn resume(&mut self, next: NextStep<T>) -> Result<WalStep<T>, WalError> {
         match next {
-            NextStep::Write(snapshot, token) => self.write_snapshot_file(*snapshot, token),
-            NextStep::Record(record, token) => self.record_snapshot(&record, token),
-            NextStep::Follow(index, token) => {
+            NextStep::Write(snapshot, token) => {
+                let record = record_of(&snapshot);
+                self.restored = RaftIndex(record.index);
+                self.unwritten = None;
+                wal::snap::save(&*self.fs, &self.snap_dir, &snapshot).attempt(FILE_FAILED)?;
+                self.next = Some(NextStep::Record(record, token));
+                Ok(WalStep::SnapshotFileWritten)
+            }
+            NextStep::Record(record, token) => {
+                self.wal.save_snapshot(&record).attempt(RECORD_FAILED)?;
+                self.restoring = Some(((RaftIndex(record.index), Term(record.term)), token));
+                Ok(WalStep::SnapshotRecorded)
+            }
+            NextStep::Follow(at, token) => {
                 // A ready that only changes the commit index is written without a sync.
                 self.wal.sync().attempt("failed to sync the WAL")?;
-                Ok(WalStep::Restored(index, self.release(index), token))
+                self.release(at);
+                Ok(WalStep::Restored(at.0, token))
             }
+            NextStep::Run(chore) => match chore.run() {
+                done @ Done::SnapshotFile(_, Ok(())) => {
+                    self.next = Some(NextStep::Conclude(done));
+                    Ok(WalStep::SnapshotFileWritten)
+                }
+                done => self.conclude(done),
+            },
+            NextStep::Conclude(done) => self.conclude(done),
         }
     }
 
-    fn write_snapshot_file(
-        &mut self,
-        snapshot: Snapshot,
-        token: Option<T>,
-    ) -> Result<WalStep<T>, WalError> {
-        let saved = wal::snap::save(&*self.fs, &self.snap_dir, &snapshot);
+    fn conclude(&mut self, done: Done) -> Result<WalStep<T>, WalError> {
+        self.is_chore_running = false;
+        let (record, saved) = match done {
+            Done::SnapshotFile(record, saved) => (record, saved),
+            Done::Purged(purged) => return Ok(WalStep::Purged(purged)),
+        };
+        self.unwritten.take_if(|newest| record_of(newest).index == record.index);
+
         // A local snapshot only shortens the WAL, so the member can do without it.
-        if token.is_none() && saved.as_ref().is_err_and(wal::snap::Error::is_disk_full) {
+        if saved.as_ref().is_err_and(wal::snap::Error::is_disk_full) {
             return Ok(WalStep::SnapshotSkipped);
         }
-        saved.attempt("failed to write a snapshot file")?;
-
-        let SnapshotMetadata { index, term, conf_state } = snapshot.metadata.unwrap_or_default();
-        self.next = Some(NextStep::Record(walpb::Snapshot { index, term, conf_state }, token));
-        Ok(WalStep::SnapshotFileWritten)
-    }
-
-    fn record_snapshot(
-        &mut self,
-        record: &walpb::Snapshot,
-        token: Option<T>,
-    ) -> Result<WalStep<T>, WalError> {
-        if token.is_none() {
-            // A restart ignores a record above the commit index. After a crash, that index can be
-            // behind the backend until a leader commits another entry.
-            self.wal.raise_commit(record.index).attempt("failed to write to the WAL")?;
+        saved.attempt(FILE_FAILED)?;
+        // A restart opens the WAL at its last record, even if an earlier one has a higher index.
+        if record.index <= self.restored.0 && !is_on(Mutant::SupersededSnapshotRecorded) {
+            return Ok(WalStep::SnapshotSuperseded);
         }
-        self.wal.save_snapshot(record).attempt("failed to record a snapshot in the WAL")?;
 
-        let index = RaftIndex(record.index);
-        let Some(token) = token else {
-            return Ok(WalStep::Released(index, self.release(index)));
-        };
-        self.restoring = Some((index, token));
-        Ok(WalStep::SnapshotRecorded)
+        // A restart ignores a record above the commit index. After a crash, that index can be
+        // behind the backend until a leader commits another entry.
+        self.wal.raise_commit(record.index).attempt("failed to write to the WAL")?;
+        self.wal.save_snapshot(&record).attempt(RECORD_FAILED)?;
+        let at = (RaftIndex(record.index), Term(record.term));
+        self.release(at);
+        Ok(WalStep::Released(at))
     }
 
-    /// Deletes the files that are not needed to open the WAL at `index`.
-    fn release(&mut self, index: RaftIndex) -> Purged {
+    /// Lets a purge delete the files that are not needed to open the WAL at `at`.
+    fn release(&mut self, at: At) {
         let beyond = is_on(Mutant::LogReleasedBeyondStore);
-        self.wal.release_to(if beyond { RaftIndex(u64::MAX) } else { index });
-        let mut purged = Purged::default();
-        if let Err(error) = self.purge(&mut purged) {
-            purged.error = Some(error);
-        }
-        purged
+        self.wal.release_to(if beyond { RaftIndex(u64::MAX) } else { at.0 });
+        self.released = Some(at);
+        self.is_purge_due = true;
     }
 
-    fn purge(&mut self, purged: &mut Purged) -> Result<(), Box<dyn Error + Send + Sync>> {
-        if self.keep.snapshots > 0 {
-            for name in wal::snap::list(&*self.fs, &self.snap_dir)?.iter().skip(self.keep.snapshots)
-            {
-                self.fs.remove(&self.snap_dir.join(name))?;
-                purged.snapshots += 1;
-            }
+    fn purge(&self) -> Work {
+        let Keep { segments, snapshots } = self.keep;
+        let recorded = self.released.map(|(index, term)| wal::snap::name(term, index));
+        let kept = if self.is_shrunk { 1 } else { segments };
+        Work::Purge {
+            snapshots: recorded.filter(|_| snapshots > 0).map(|name| (name, snapshots)),
+            // A WAL that has failed deletes nothing.
+            segments: self.wal.purge(kept).ok().filter(|_| segments > 0),
         }
-        if self.keep.segments > 0 {
-            purged.segments = match self.is_shrunk {
-                // The next write may need the space.
-                true => self.wal.purge(1, drop)?,
-                false => self.wal.purge(self.keep.segments, |file| purged.open.push(file))?,
-            };
-        }
-        Ok(())
     }
+}
+
+fn record_of(snapshot: &Snapshot) -> walpb::Snapshot {
+    let SnapshotMetadata { index, term, conf_state } =
+        snapshot.metadata.clone().unwrap_or_default();
+    walpb::Snapshot { index, term, conf_state }
 }
 
 #[cfg(test)]

@@ -22,8 +22,9 @@
 //! - Only the last segment is truncated, and only at a record that is incomplete or has a sector of
 //!   zeros. The caller learns of every such [`TornTail`], and a copy is kept if there is space.
 //!
-//! This crate uses no clock or thread. The caller may run a [`Preparation`] on another thread. It
-//! corresponds to etcd's `server/storage/wal` and `server/etcdserver/api/snap`.
+//! This crate uses no clock or thread. The caller may run a [`Preparation`] or a [`Purge`] on
+//! another thread. The crate corresponds to etcd's `server/storage/wal` and
+//! `server/etcdserver/api/snap`.
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
@@ -31,6 +32,7 @@ mod entries;
 mod error;
 mod follow;
 mod prepare;
+mod purge;
 mod reader;
 mod record;
 mod recover;
@@ -46,6 +48,7 @@ pub use entries::{Entries, Keep, LogOutline};
 pub use error::Error;
 pub use follow::{Followed, Follower};
 pub use prepare::{Preparation, Prepared};
+pub use purge::Purge;
 pub use recover::Recovered;
 pub use repair::Repaired;
 pub use scrub::{CorruptSegment, Scrub, Scrubbed};

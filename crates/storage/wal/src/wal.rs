@@ -1,5 +1,5 @@
-//! Appends to and purges a WAL. `create.rs` creates it, `open.rs` opens it, and `tail.rs` writes to
-//! its last segment.
+//! Appends to a WAL. `create.rs` creates it, `open.rs` opens it, and `tail.rs` writes to its last
+//! segment.
 
 mod blocks;
 mod create;
@@ -19,12 +19,13 @@ use api::{
 };
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
-use vfs::{File, Fs, OpenMode};
+use vfs::Fs;
 
 use crate::{
     Error,
     error::Attempt,
     prepare::{Preparation, Prepared},
+    purge::Purge,
     record::Encoder,
     segment::{self, Segment},
 };
@@ -247,40 +248,17 @@ impl Wal {
         self.segments.len()
     }
 
-    /// Deletes segments, oldest first, until `keep` remain, and returns how many it deleted. It
-    /// stops at a segment that any process has locked or that [`Wal::hold_from`] protects.
-    ///
-    /// Each deleted segment is passed to `close`. Closing it frees its blocks, which can take long.
-    pub fn purge(
-        &mut self,
-        keep: usize,
-        mut close: impl FnMut(Box<dyn File>),
-    ) -> Result<usize, Error> {
+    /// Returns the task that deletes segments, oldest first, until `keep` remain. It stops at a
+    /// segment that any process has locked, or that [`Wal::hold_from`] protects now.
+    pub fn purge(&self, keep: usize) -> Result<Purge, Error> {
         self.check()?;
-
-        let oldest_held = self.segments[0].name;
-        let names = segment::list(&*self.fs, &self.dir)?;
-        let mut surplus = names.len().saturating_sub(keep);
-        if let Some(held) = self.held_from {
-            let first = names.iter().rposition(|name| name.first_index <= held.0);
-            surplus = surplus.min(first.unwrap_or(0));
-        }
-
-        let mut purged = 0;
-        for name in names.into_iter().take(surplus).filter(|name| *name < oldest_held) {
-            let path = self.dir.join(name.to_string());
-            let lock = self.fs.open(&path, OpenMode::Write).attempt("open", &path)?;
-            if !lock.try_lock().attempt("lock", &path)? {
-                break;
-            }
-
-            self.fs.remove(&path).attempt("remove", &path)?;
-            // Each deletion is synced, so that a crash cannot leave a gap between segments.
-            self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
-            close(lock);
-            purged += 1;
-        }
-        Ok(purged)
+        Ok(Purge {
+            fs: Arc::clone(&self.fs),
+            dir: self.dir.clone(),
+            keep,
+            oldest_locked: self.segments[0].name,
+            held_from: self.held_from,
+        })
     }
 
     /// Returns the task that prepares the next segment, at most once for each segment. Without it,

@@ -400,6 +400,14 @@ mutants! {
         "the wait between two replacements of a slow leader does not grow";
     DeposedReturns = "deposed-returns", "oxetcd", "member_core::lateness::replacement", SlowLeader, Rare,
         "a slow leader with a high priority regains leadership at once";
+    RecordBeforeSnapshotFile = "record-before-snapshot-file", "oxetcd", "member_core::wal_writer", Rollback, Common,
+        "the WAL records a Raft snapshot whose file is still to be written in the background";
+    PurgeBeforeRecord = "purge-before-record", "oxetcd", "member_core::wal_writer", Restart, Common,
+        "segments are purged for a Raft snapshot whose file is still to be written in the background";
+    SupersededSnapshotRecorded = "superseded-snapshot-recorded", "oxetcd", "member_core::wal_writer", Restart, Rare,
+        "a Raft snapshot is recorded after a newer one from the leader has overtaken its file";
+    UnrecordedSnapshotKept = "unrecorded-snapshot-kept", "oxetcd", "member_core::wal_writer", Rollback, Rare,
+        "a purge keeps a snapshot file that the WAL does not record, and deletes the recorded one";
 }
 
 /// Whether this build can enable mutants.

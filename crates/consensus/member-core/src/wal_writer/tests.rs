@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use api::raftpb::{ConfState, SnapshotMetadata};
-use vfs::mem::MemFs;
+use vfs::{
+    fault::{Fault, FaultFs, Operation},
+    mem::MemFs,
+};
 
 use super::*;
 
@@ -50,6 +53,8 @@ fn name<T>(done: &WalStep<T>) -> &'static str {
         WalStep::Persisted { .. } => "saved",
         WalStep::SnapshotFileWritten => "written",
         WalStep::SnapshotSkipped => "skipped",
+        WalStep::SnapshotSuperseded => "superseded",
+        WalStep::Purged(_) => "purged",
         WalStep::SnapshotRecorded => "recorded",
         WalStep::Released(..) => "released",
         WalStep::Restored(..) => "restored",
@@ -73,6 +78,27 @@ fn run(
     steps
 }
 
+/// Runs the chores that are due, and returns the steps that their results lead to.
+fn run_chores(log: &mut WalWriter<&'static str>, fs: &MemFs) -> Vec<(&'static str, u64)> {
+    let mut steps = Vec::new();
+    while let Some(chore) = log.chore() {
+        steps.extend(run(log, fs, vec![WalJob::Done(chore.run())]));
+    }
+    steps
+}
+
+fn snapshot_files(fs: &MemFs) -> Vec<String> {
+    fs.list(Path::new(SNAP)).unwrap()
+}
+
+fn file_name(index: u64) -> String {
+    wal::snap::name(Term(1), RaftIndex(index))
+}
+
+fn segments(fs: &MemFs) -> usize {
+    fs.list(Path::new(WAL)).unwrap().len()
+}
+
 #[test]
 fn queued_readies_share_one_sync() {
     let fs = MemFs::new();
@@ -86,18 +112,112 @@ fn queued_readies_share_one_sync() {
 }
 
 #[test]
-fn a_snapshot_is_recorded_after_older_readies_and_then_old_files_are_purged() {
+fn readies_wait_neither_for_the_file_of_a_snapshot_nor_for_the_purge() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
-    let jobs = vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(5)), save(2, 10..=20)];
-    let steps = run(&mut log, &fs, jobs);
-    assert_eq!(steps, [("saved", 0), ("written", 0), ("released", 5), ("saved", 5)]);
-    run(&mut log, &fs, vec![save(3, 21..=40), WalJob::RecordSnapshot(snapshot(40))]);
-    assert_eq!(
-        fs.list(Path::new(SNAP)).unwrap(),
-        [wal::snap::name(api::ids::Term(1), RaftIndex(40))]
-    );
-    assert!(fs.list(Path::new(WAL)).unwrap().len() <= 2);
+    run(&mut log, &fs, vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(5))]);
+    assert_eq!(run_chores(&mut log, &fs), [("released", 5), ("purged", 5)]);
+
+    let jobs = vec![save(2, 10..=20), WalJob::RecordSnapshot(snapshot(20)), save(3, 21..=21)];
+    assert_eq!(run(&mut log, &fs, jobs), [("saved", 5)]);
+    assert_eq!(snapshot_files(&fs), [file_name(5)]);
+    let file = log.chore().unwrap();
+    assert_eq!(run(&mut log, &fs, vec![save(4, 22..=22)]), [("saved", 5)]);
+    assert_eq!(run(&mut log, &fs, vec![WalJob::Done(file.run())]), [("released", 20)]);
+
+    let purge = log.chore().unwrap();
+    assert_eq!(run(&mut log, &fs, vec![save(5, 23..=23)]), [("saved", 20)]);
+    assert_eq!((snapshot_files(&fs).len(), segments(&fs)), (2, 3));
+    purge.run();
+    assert_eq!((snapshot_files(&fs), segments(&fs)), (vec![file_name(20)], 2));
+}
+
+#[test]
+fn only_the_newest_snapshot_waits_for_a_running_chore() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 0, snapshots: 0 });
+    run(&mut log, &fs, vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(3))]);
+    let slow = log.chore().unwrap();
+    run(&mut log, &fs, [6, 9].map(|index| WalJob::RecordSnapshot(snapshot(index))).into());
+    assert!(log.chore().is_none());
+
+    assert_eq!(run(&mut log, &fs, vec![WalJob::Done(slow.run())]), [("released", 3)]);
+    assert_eq!(run_chores(&mut log, &fs), [("purged", 3), ("released", 9), ("purged", 9)]);
+    assert_eq!(snapshot_files(&fs), [3, 9].map(file_name));
+}
+
+#[test]
+fn a_snapshot_is_not_recorded_after_one_from_the_leader_has_overtaken_it() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
+    run(&mut log, &fs, vec![save(1, 1..=3), WalJob::RecordSnapshot(snapshot(3))]);
+    let slow = log.chore().unwrap();
+    let ready = WalJob::Persist(request(2, Some(50), Vec::new()));
+    for job in [WalJob::Restore(snapshot(50), "store"), ready] {
+        let mut jobs = std::iter::once(job);
+        while log.step(&mut jobs).unwrap().is_some() {}
+    }
+
+    assert_eq!(run(&mut log, &fs, vec![WalJob::Done(slow.run())]), [("superseded", 50)]);
+    assert_eq!(run_chores(&mut log, &fs), [("purged", 50)]);
+    assert_eq!(snapshot_files(&fs), [file_name(50)]);
+}
+
+#[test]
+fn a_purge_keeps_the_recorded_file_beside_a_newer_one_without_a_record() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
+    run(&mut log, &fs, vec![save(1, 1..=3), WalJob::RecordSnapshot(snapshot(3))]);
+    let file = log.chore().unwrap();
+    run(&mut log, &fs, vec![WalJob::Done(file.run())]);
+    run(&mut log, &fs, vec![WalJob::Restore(snapshot(50), "store")]);
+
+    assert_eq!(run_chores(&mut log, &fs), [("purged", 3)]);
+    assert_eq!(snapshot_files(&fs), [3, 50].map(file_name));
+}
+
+#[test]
+fn a_shrunk_wal_is_purged_before_its_next_write_but_not_beside_a_running_chore() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 5, snapshots: 5 });
+    run(&mut log, &fs, vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(5))]);
+    let running = log.chore().unwrap();
+    log.shrink(true, 1 << 10).unwrap();
+    assert_eq!(run(&mut log, &fs, vec![save(2, 10..=20)]), [("saved", 0)]);
+    let steps = run(&mut log, &fs, vec![WalJob::Done(running.run())]);
+    assert_eq!(steps, [("released", 5), ("purged", 5)]);
+
+    let steps = run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(20)), save(3, 21..=21)]);
+    assert_eq!(steps, [("written", 5), ("released", 20), ("purged", 20), ("saved", 20)]);
+    assert_eq!(segments(&fs), 2);
+    assert!(log.chore().is_none());
+}
+
+#[test]
+fn a_snapshot_whose_result_is_lost_in_a_shutdown_is_still_recorded() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
+    run(&mut log, &fs, vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(5))]);
+    log.chore().unwrap().run();
+
+    log.take_back_chores();
+    let steps = run(&mut log, &fs, Vec::new());
+    assert_eq!(steps, [("purged", 0), ("written", 0), ("released", 5), ("purged", 5)]);
+}
+
+#[test]
+fn a_snapshot_file_that_fails_to_sync_stops_the_member_without_a_record() {
+    const EIO: i32 = 5;
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
+    let faults = FaultFs::new(Arc::new(fs.clone()));
+    faults.fail(Operation::SyncDir, 1, Fault::Error(EIO));
+    log.fs = Arc::new(faults);
+    run(&mut log, &fs, vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(5))]);
+
+    let done = WalJob::Done(log.chore().unwrap().run());
+    let failed = log.step(&mut std::iter::once(done)).err().unwrap();
+    assert_eq!((failed.what, opened_at(&fs)), (FILE_FAILED, 0));
 }
 
 /// The backend must not get ahead of every snapshot at which the WAL can be opened.
@@ -111,7 +231,7 @@ fn a_snapshot_from_the_leader_is_installed_only_after_it_is_durable_in_the_wal()
     let mut jobs = vec![WalJob::Persist(request(2, Some(50), Vec::new()))].into_iter();
     assert!(matches!(log.step(&mut jobs).unwrap(), Some(WalStep::Persisted { ready: 2, .. })));
     let done = log.step(&mut jobs).unwrap();
-    assert!(matches!(done, Some(WalStep::Restored(RaftIndex(50), _, "store"))));
+    assert!(matches!(done, Some(WalStep::Restored(RaftIndex(50), "store"))));
     for seed in 0..20 {
         assert_eq!(opened_at(&fs.crash_clone(seed)), 50);
     }
@@ -149,8 +269,8 @@ fn a_snapshot_of_a_backend_that_is_ahead_of_the_commit_index_is_valid_before_the
     let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
     let last = vec![Entry { index: 41, term: 1, ..Entry::default() }];
     run(&mut log, &fs, vec![save(1, 1..=40), WalJob::Persist(request(2, None, last))]);
-    let steps = run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(41))]);
-    assert_eq!(steps, [("written", 0), ("released", 41)]);
+    run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(41))]);
+    assert_eq!(run_chores(&mut log, &fs), [("released", 41), ("purged", 41)]);
 }
 
 #[test]
@@ -159,6 +279,7 @@ fn a_full_disk_skips_a_local_snapshot_but_not_one_from_the_leader() {
     let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
     run(&mut log, &fs, vec![save(1, 1..=9)]);
     fs.set_free_bytes(Some(0));
-    assert_eq!(run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(5))]), [("skipped", 0)]);
+    run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(5))]);
+    assert_eq!(run_chores(&mut log, &fs), [("skipped", 0)]);
     assert!(log.step(&mut std::iter::once(WalJob::Restore(snapshot(20), "token"))).is_err());
 }

@@ -68,6 +68,8 @@ pub(crate) enum NodeEvent {
     HurryReads,
     /// The next WAL segment has been prepared.
     Prepared(wal::Prepared),
+    /// A Raft snapshot's file has been written, or old files have been purged.
+    ChoreDone(member_core::wal_writer::Done),
     /// The WAL thread has persisted everything up to this ready.
     Persisted { ready: u64 },
     /// The apply thread has applied or rejected a membership change.

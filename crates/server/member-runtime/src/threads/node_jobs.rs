@@ -63,14 +63,7 @@ impl JobRunner for Workers {
                 self.submit_to_wal(WalJob::Persist(request));
             }
             Job::SyncCommit => self.submit_to_wal(WalJob::SyncCommit),
-            Job::RecordSnapshot(snapshot) => {
-                if let Some(metadata) = &snapshot.metadata {
-                    let index = metadata.index;
-                    let term = metadata.term;
-                    tracing::info!(index, term, "recorded a Raft snapshot");
-                }
-                self.submit_to_wal(WalJob::RecordSnapshot(snapshot));
-            }
+            Job::RecordSnapshot(snapshot) => self.submit_to_wal(WalJob::RecordSnapshot(snapshot)),
             Job::Apply(entries) => self.submit_to_apply(entries),
             Job::Durable(at) => handle.progress().durable.advance(at),
             Job::Restore(snapshot) => self.restore(snapshot),
@@ -159,7 +152,7 @@ impl Workers {
 
     /// Waits for all jobs, stops both threads and closes the WAL.
     pub(super) fn stop(self) {
-        self.wal.stop().close();
+        self.wal.stop().close(&self.handle);
         // The WAL has synced every entry that it was given, but Raft no longer reports that.
         self.handle.progress().durable.advance(self.handle.progress().last_committed());
         self.apply.stop();

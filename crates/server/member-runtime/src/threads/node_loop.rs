@@ -251,6 +251,7 @@ impl NodeLoop {
             NodeEvent::Prepared(segment) => {
                 return self.workers.submit_to_wal(WalJob::Prepared(segment));
             }
+            NodeEvent::ChoreDone(done) => return self.workers.submit_to_wal(WalJob::Done(done)),
             NodeEvent::Persisted { ready } => Input::Persisted { ready },
             NodeEvent::Applied { index } => Input::Applied { index },
             NodeEvent::ConfChange { change } => Input::ApplyConfChange { change },

@@ -1,13 +1,17 @@
 //! The WAL thread, which runs a [`WalWriter`] and records its metrics. All entries that were queued
 //! during one sync share the next write and fdatasync (group commit).
+//!
+//! Short-lived threads prepare the next segment and run the writer's chores. Their results return
+//! through the node thread, which may be running the writer inline.
 
 use std::{
     sync::mpsc,
+    thread::JoinHandle,
     time::{Duration, Instant},
 };
 
 use config::GoDuration;
-use member_core::wal_writer::{Keep, Purged, WalJob, WalStep, WalWriter};
+use member_core::wal_writer::{Chore, Done, Keep, Purged, WalJob, WalStep, WalWriter};
 use wal::Wal;
 
 use super::{snapshots, worker::WorkerThread};
@@ -36,6 +40,8 @@ pub(crate) struct WalLoop {
     segments_cut: u64,
     /// Whether a Raft snapshot was requested to release segments, and has not been recorded yet.
     awaits_snapshot: bool,
+    /// The thread of the last chore.
+    chore: Option<JoinHandle<()>>,
 }
 
 /// Runs the WAL thread, which acknowledges each sync with [`NodeEvent::Persisted`].
@@ -58,7 +64,13 @@ impl WalLoop {
         let keep =
             Keep { segments: handle.limits().wals_max, snapshots: handle.limits().snapshots_max };
         let writer = WalWriter::new(wal, handle.fs.clone(), handle.snap_dir.to_owned(), keep);
-        WalLoop { writer, segment_began_at: 0, segments_cut: 0, awaits_snapshot: false }
+        WalLoop {
+            writer,
+            segment_began_at: 0,
+            segments_cut: 0,
+            awaits_snapshot: false,
+            chore: None,
+        }
     }
 
     /// Runs jobs to completion. After each group commit, it calls `on_persisted` with the number of
@@ -73,14 +85,16 @@ impl WalLoop {
         let mut jobs = jobs.inspect(|job| activity.iter().for_each(|it| it.add_job(job)));
 
         while let Some(done) = self.step(handle, &mut jobs) {
-            if let WalStep::Released(index, _) | WalStep::Restored(index, ..) = &done {
+            if let WalStep::Released((index, _)) | WalStep::Restored(index, _) = &done {
                 self.awaits_snapshot = false;
                 activity.inspect(|it| it.add_record(*index));
             }
 
             match done {
                 WalStep::Persisted { ready, .. } => on_persisted(ready),
-                WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
+                WalStep::SnapshotFileWritten
+                | WalStep::SnapshotSuperseded
+                | WalStep::SnapshotRecorded => {}
                 WalStep::SnapshotSkipped => {
                     self.awaits_snapshot = false;
                     conditions::event!(
@@ -89,20 +103,23 @@ impl WalLoop {
                         "skipped a Raft snapshot: no space left on device"
                     );
                 }
-                WalStep::Released(index, purged) => {
+                WalStep::Released((index, term)) => {
+                    tracing::info!(index = index.0, term = term.0, "recorded a Raft snapshot");
                     // The backend has passed this index, so snapshots received earlier are
                     // obsolete.
                     snapshots::remove_covered(&handle.snap_dir, index);
-                    finish_purge(purged);
                 }
-                WalStep::Restored(_, purged, signal) => {
-                    finish_purge(purged);
+                WalStep::Restored(_, signal) => {
                     let _stopping = signal.send(());
                 }
+                WalStep::Purged(purged) => log_purge(purged),
             }
         }
 
         self.prepare_segment_if_due(handle);
+        if let Some(chore) = self.writer.chore() {
+            self.chore = start_chore(chore, handle);
+        }
     }
 
     /// Takes one step of the writer and records its metrics. A disk failure is fatal.
@@ -136,14 +153,13 @@ impl WalLoop {
                 handle.observers().metrics.store.wal_write.observe(took);
                 handle.observers().metrics.wal_bytes.set(writer.stats().bytes as i64);
             }
-            WalStep::SnapshotFileWritten => {
-                handle.observers().metrics.snapshots.save.observe(took);
-                handle.observers().metrics.snapshots.fsync.observe(took);
-            }
+            WalStep::SnapshotFileWritten => observe_snapshot_file(handle, elapsed),
             WalStep::SnapshotSkipped
+            | WalStep::SnapshotSuperseded
             | WalStep::SnapshotRecorded
-            | WalStep::Released(..)
-            | WalStep::Restored(..) => {}
+            | WalStep::Released(_)
+            | WalStep::Restored(..)
+            | WalStep::Purged(_) => {}
         }
         Some(done)
     }
@@ -155,15 +171,13 @@ impl WalLoop {
         if is_low != self.writer.is_shrunk() {
             let size =
                 if is_low { SMALL_SEGMENT_BYTES } else { wal::Options::default().segment_bytes };
-            let purged = disks.log_pulse.during(|| self.writer.shrink(is_low, size));
-            let purged = purged.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
+            let resized = disks.log_pulse.during(|| self.writer.shrink(is_low, size));
+            resized.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
             conditions::event!(
                 INFO,
                 Warning,
                 "free-bytes" = disks.wal_free(),
                 "segment-bytes" = size,
-                "purged-segments" = purged.segments,
-                error = purged.error.map(|error| error.to_string()),
                 "adjusted the size of the WAL to the free disk space"
             );
         }
@@ -185,8 +199,15 @@ impl WalLoop {
         }
     }
 
-    /// Writes any buffered data and closes the WAL.
-    pub(crate) fn close(self) {
+    /// Finishes the chores, writes any buffered data and closes the WAL.
+    pub(crate) fn close(mut self, handle: &Handle) {
+        if let Some(thread) = self.chore.take() {
+            let ended = handle.store.disks.log_pulse.during(|| thread.join());
+            ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        }
+        self.writer.take_back_chores();
+        self.run_jobs(handle, std::iter::empty(), |_| ());
+
         if let Err(error) = self.writer.close() {
             conditions::event!(WARN, Warning, %error, "failed to close the WAL");
         }
@@ -217,6 +238,26 @@ fn prepare_segment(writer: &mut WalWriter<RestoreSignal>, handle: &Handle) {
     }
 }
 
+/// Runs a chore on a background thread, or on this one if no thread can be started.
+fn start_chore(chore: Chore, handle: &Handle) -> Option<JoinHandle<()>> {
+    let handle = handle.clone();
+    let work = move || {
+        let began = Instant::now();
+        let done = chore.run();
+        if matches!(done, Done::SnapshotFile(_, Ok(()))) {
+            observe_snapshot_file(&handle, began.elapsed());
+        }
+        handle.node_inbox.push_always(NodeEvent::ChoreDone(done));
+    };
+    executor::spawn_thread("wal-chore", work.clone()).inspect_err(|_| work()).ok()
+}
+
+fn observe_snapshot_file(handle: &Handle, took: Duration) {
+    let metrics = &handle.observers().metrics.snapshots;
+    metrics.save.observe(took.as_secs_f64());
+    metrics.fsync.observe(took.as_secs_f64());
+}
+
 /// Warns of a slow sync, which can cost a leader its leadership.
 fn warn_of_sync(took: Duration) {
     if took > SYNC_SLOW {
@@ -229,11 +270,7 @@ fn warn_of_sync(took: Duration) {
     }
 }
 
-/// Logs a purge of the WAL, and closes the deleted segments on a background thread.
-fn finish_purge(Purged { open, segments, snapshots, error }: Purged) {
-    if !open.is_empty() {
-        let _closed_here_on_failure = executor::spawn_thread("wal-purge", move || drop(open));
-    }
+fn log_purge(Purged { segments, snapshots, error }: Purged) {
     if segments + snapshots > 0 {
         tracing::info!(segments, snapshots, "purged old WAL segments and snapshot files");
     }

@@ -14,7 +14,7 @@ mod torn;
 mod torn_tail;
 
 use api::{raftpb::ConfState, walpb::Metadata};
-use vfs::mem::MemFs;
+use vfs::{OpenMode, mem::MemFs};
 
 use super::*;
 use crate::{

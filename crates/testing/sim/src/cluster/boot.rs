@@ -134,6 +134,7 @@ impl Live {
             apply: Applier::new(machine, (applied, applied_term), cuts),
             inline: false,
             writes: Vec::new(),
+            chore: None,
             commits: VecDeque::new(),
             vote: (0, 0),
             voted: false,

@@ -15,6 +15,7 @@ use member_core::{
     apply::RequestResult,
     consensus::{Consensus, Ticked},
     store::Parts,
+    wal_writer::WalJob,
 };
 use raft_node::{Input, Refusal};
 use repair::reports::{Activity, MemberReport, Position};
@@ -179,6 +180,12 @@ impl Live {
         matches!(self.workers.commits.front(), Some(Commit::Restore { .. }))
     }
 
+    /// Returns whether the WAL is about to write a snapshot from the leader beside its chore.
+    pub(super) fn overtakes_chore(&self) -> bool {
+        let Workers { chore, writes, .. } = &self.workers;
+        chore.is_some() && writes.iter().any(|job| matches!(job, WalJob::Restore(..)))
+    }
+
     /// Passes an input to `Consensus`. In the inline mode, it is queued until the next `write`.
     pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Failure> {
         if let Input::Propose { ticket, .. } = &input {
@@ -265,7 +272,8 @@ impl Live {
 
     /// Runs all pending WAL and apply jobs, and returns the events.
     pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, Failure> {
-        while self.must_write() || self.must_apply() {
+        while self.must_write() || self.must_apply() || self.workers.chore.is_some() {
+            self.workers.run_chore()?;
             if self.must_write() {
                 self.write(now_ms)?;
             }
@@ -325,7 +333,7 @@ impl Live {
     }
 
     /// Simulates a power loss during a WAL write, after bytes were written and before they were
-    /// synced. Returns the events up to that point.
+    /// synced, and during the WAL's chore. Returns the events up to that point.
     pub(super) fn tear(&mut self, seed: Option<u64>, now_ms: u64) -> Vec<Output> {
         if self.must_write() {
             let nth = seed.map_or(1, |seed| 1 + seed % SYNCS_MAX);
@@ -334,6 +342,18 @@ impl Live {
                 struck(Strike::InterruptedWrite);
                 self.workers.env.report(failure);
             }
+        }
+
+        // The chore goes on while the WAL waits for its sync.
+        if let Some(chore) = self.workers.chore.take() {
+            let seed = seed.unwrap_or(now_ms);
+            let operations = [Operation::Sync, Operation::SyncDir, Operation::Remove];
+            self.plan_disk_failure(
+                operations[seed as usize % 3],
+                1 + seed / 3 % 2,
+                Fault::Error(EIO),
+            );
+            chore.run();
         }
         std::mem::take(&mut self.workers.env.outputs)
     }

@@ -3,7 +3,10 @@
 
 use std::{io, sync::Arc};
 
-use api::{ids::RaftIndex, range::KeyRange};
+use api::{
+    ids::{RaftIndex, Term},
+    range::KeyRange,
+};
 use apply::{Context, StateMachine};
 use backend::{Backend, ReadTx, engine::DB_NAME, image, mem::MemBackend, schema};
 use export::{
@@ -106,6 +109,21 @@ impl Live {
         match Wal::valid_snapshots(&env.disk.fs, &wal_dir()) {
             Ok(_) => Ok(()),
             Err(error) => fail(Check::Rollback, format!("an error is not reported: {error}")),
+        }
+    }
+
+    /// Checks that the snapshot at which a member has just started has its file. oxetcd can do
+    /// without that, but etcd up to 3.6 reads the members from it.
+    pub(super) fn check_snapshot_file(&self) -> Result<(), Failure> {
+        let fs = &self.workers.env.disk.fs;
+        let newest = Wal::newest_snapshots(fs, &wal_dir()).unwrap_or_default().pop();
+        let Some(record) = newest.filter(|record| record.index > 0) else { return Ok(()) };
+
+        ran(Check::Rollback);
+        let name = wal::snap::name(Term(record.term), RaftIndex(record.index));
+        match fs.read(&snap_dir().join(&name)).map(|file| wal::snap::decode(&file)) {
+            Ok(Ok(_)) => Ok(()),
+            _ => fail(Check::Rollback, format!("the WAL records {name}, which is missing or torn")),
         }
     }
 

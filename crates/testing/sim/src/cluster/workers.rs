@@ -20,7 +20,7 @@ use member_core::{
     consensus::{self, Job},
     snapshots,
     store::Parts,
-    wal_writer::{PersistRequest, WalJob, WalStep, WalWriter},
+    wal_writer::{Chore, PersistRequest, WalJob, WalStep, WalWriter},
 };
 use raft_node::{Input, Refusal, Role};
 use vfs::fault::{FaultFs, Operation};
@@ -46,6 +46,8 @@ pub(super) struct Workers {
     pub(super) inline: bool,
     /// The jobs that wait for the WAL.
     pub(super) writes: Vec<WalJob<()>>,
+    /// The work that the WAL has passed to a background thread.
+    pub(super) chore: Option<Chore>,
     /// The jobs that wait for the state machine.
     pub(super) commits: VecDeque<Commit>,
     /// The last persisted term and vote. `voted` is set when they change.
@@ -285,12 +287,12 @@ impl Workers {
         let mut jobs = jobs.into_iter();
         while let Some(done) = self.wal.step(&mut jobs)? {
             ran(Check::Storage);
-            if let WalStep::Released(index, _) | WalStep::Restored(index, ..) = &done {
+            if let WalStep::Released((index, _)) | WalStep::Restored(index, _) = &done {
                 self.env.mirror.as_ref().inspect(|it| it.status.activity.add_record(*index));
             }
             match done {
                 WalStep::Persisted { ready, .. } => persisted(ready),
-                WalStep::Released(index, _) => self.env.disk.remove_covered(index),
+                WalStep::Released((index, _)) => self.env.disk.remove_covered(index),
                 WalStep::Restored(index, ..) => {
                     for commit in &mut self.commits {
                         if let Commit::Restore { at, ready, .. } = commit {
@@ -298,12 +300,23 @@ impl Workers {
                         }
                     }
                 }
+                WalStep::SnapshotSuperseded => {
+                    self.env.outputs.push(Output::Counted("Raft snapshots that are overtaken"));
+                }
                 WalStep::SnapshotFileWritten
                 | WalStep::SnapshotSkipped
-                | WalStep::SnapshotRecorded => {}
+                | WalStep::SnapshotRecorded
+                | WalStep::Purged(_) => {}
             }
         }
+
+        self.chore = self.chore.take().or_else(|| self.wal.chore());
         Ok(())
+    }
+
+    /// Runs the WAL's chore, and queues its result behind the jobs that have arrived meanwhile.
+    pub(super) fn run_chore(&mut self) -> Result<(), Failure> {
+        self.chore.take().map_or(Ok(()), |chore| self.submit_to_wal(WalJob::Done(chore.run())))
     }
 
     /// Stands for a commit's wait for the WAL. Nothing can block here, so the WAL finishes at once.
@@ -320,6 +333,11 @@ impl Workers {
     /// Finishes all work that needs no further input from Raft.
     pub(super) fn finish(&mut self) -> Result<(), Failure> {
         self.write(|_| ())?;
+        // As in the server, the result of the last chore no longer reaches the WAL.
+        drop(self.chore.take().map(Chore::run));
+        self.wal.take_back_chores();
+        self.write(|_| ())?;
+
         while !matches!(self.commits.front(), None | Some(Commit::Restore { ready: false, .. })) {
             self.apply()?;
         }

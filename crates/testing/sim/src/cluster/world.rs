@@ -146,6 +146,8 @@ pub(super) enum Task {
     /// The timer that Raft has asked for between two ticks.
     Timer,
     Write,
+    /// The WAL's background work on snapshot files and old segments.
+    Chore,
     Apply,
     Flush,
     Leases,
@@ -179,6 +181,7 @@ struct Slot {
     timer_us: u64,
     writing: bool,
     applying: bool,
+    is_chore_planned: bool,
     /// The offset of its monotonic clock from the simulated time.
     clock_ahead_ms: u64,
     /// The length of its ticks, in thousandths of the nominal length.

@@ -194,7 +194,7 @@ impl History {
                 if self.newest.index <= self.models[0].state.commit {
                     let index = RaftIndex(self.newest.index);
                     self.wal().release_to(index);
-                    if self.wal().purge(keep, drop).is_err() {
+                    if self.wal().purge(keep).and_then(Purge::run).is_err() {
                         self.crash(keep as u64);
                     }
                 }

@@ -15,7 +15,7 @@ fn every_call_fails(wal: &mut Wal, fs: &FaultFs) {
     assert_eq!(text(wal.save(None, &[entry(1, 9, 1)])), first);
     assert_eq!(text(wal.save_snapshot(&snapshot(1, 1))), first);
     assert_eq!(text(wal.sync()), first);
-    assert_eq!(text(wal.purge(1, drop).map(drop)), first);
+    assert_eq!(text(wal.purge(1).and_then(Purge::run).map(drop)), first);
     assert!(wal.preparation().is_none());
     assert_eq!((fs.count(Operation::Write), fs.count(Operation::Sync)), before);
 }

@@ -121,7 +121,7 @@ fn entries_of_segments_that_were_removed_are_gone() {
         Followed::Entries(entries(1..=1, 1))
     );
     wal.release_to(RaftIndex(30));
-    assert!(wal.purge(1, drop).unwrap() > 2);
+    assert!(wal.purge(1).and_then(Purge::run).unwrap() > 2);
     assert_eq!(
         follower(&fs, 1).read(at(40, 1), RaftIndex(40), usize::MAX).unwrap(),
         Followed::Gone

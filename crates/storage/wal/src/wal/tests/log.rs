@@ -216,15 +216,15 @@ fn released_segments_are_purged() {
     let fs = disk();
     let mut wal = long_log(&fs);
     let segments = |fs: &MemFs| names(fs).iter().filter(|name| name.ends_with(".wal")).count();
-    assert_eq!(wal.purge(5, drop).unwrap(), 0, "all are locked");
+    assert_eq!(wal.purge(5).and_then(Purge::run).unwrap(), 0, "all are locked");
     wal.release_to(RaftIndex(60));
-    assert_eq!(wal.purge(11, drop).unwrap(), 2);
+    assert_eq!(wal.purge(11).and_then(Purge::run).unwrap(), 2);
     assert_eq!(segments(&fs), 11);
     // Segment 7 begins with entry 57; 0 to 6 are not needed.
     assert_eq!(names(&fs)[5], "0000000000000007-0000000000000039.wal");
-    assert_eq!(wal.purge(1, drop).unwrap(), 5);
+    assert_eq!(wal.purge(1).and_then(Purge::run).unwrap(), 5);
     assert_eq!(segments(&fs), 6);
-    assert_eq!(wal.purge(1, drop).unwrap(), 0);
+    assert_eq!(wal.purge(1).and_then(Purge::run).unwrap(), 0);
     wal.close().unwrap();
     assert_eq!(Wal::valid_snapshots(&fs, dir()).unwrap(), [snapshot(60, 1)]);
     let (mut wal, recovered) = open(&fs, &snapshot(60, 1)).unwrap();
@@ -235,9 +235,9 @@ fn released_segments_are_purged() {
     wal.release_to(RaftIndex(90));
     let other = fs.open(&dir().join(&names(&fs)[1]), OpenMode::Write).unwrap();
     assert!(other.try_lock().unwrap());
-    assert_eq!(wal.purge(1, drop).unwrap(), 1);
+    assert_eq!(wal.purge(1).and_then(Purge::run).unwrap(), 1);
     drop(other);
-    assert!(wal.purge(1, drop).unwrap() > 0);
+    assert!(wal.purge(1).and_then(Purge::run).unwrap() > 0);
 }
 
 #[test]
@@ -246,12 +246,12 @@ fn held_segments_are_not_purged() {
     let mut wal = long_log(&fs);
     wal.release_to(RaftIndex(90));
     wal.hold_from(Some(RaftIndex(0)));
-    assert_eq!(wal.purge(1, drop).unwrap(), 0);
+    assert_eq!(wal.purge(1).and_then(Purge::run).unwrap(), 0);
     wal.hold_from(Some(RaftIndex(60)));
-    assert_eq!(wal.purge(1, drop).unwrap(), 7);
+    assert_eq!(wal.purge(1).and_then(Purge::run).unwrap(), 7);
     assert_eq!(names(&fs)[0], "0000000000000007-0000000000000039.wal");
     wal.hold_from(None);
-    assert!(wal.purge(1, drop).unwrap() > 0);
+    assert!(wal.purge(1).and_then(Purge::run).unwrap() > 0);
 }
 
 #[test]
@@ -342,10 +342,10 @@ fn a_snapshot_saved_long_before_its_entries() {
     let at = Wal::valid_snapshots(&fs, dir()).unwrap().pop().unwrap();
     assert_eq!(at, snapshot(4, 1));
     assert_eq!(Wal::read_only(&fs, dir(), &at).unwrap().entries, [entry(5, 1, 1000)]);
-    let (mut wal, recovered) = open(&fs, &at).unwrap();
+    let (wal, recovered) = open(&fs, &at).unwrap();
     assert_eq!(recovered.entries, [entry(5, 1, 1000)]);
     // The snapshot record was repeated, so its original segment can be purged.
-    assert_eq!(wal.purge(1, drop).unwrap(), 2);
+    assert_eq!(wal.purge(1).and_then(Purge::run).unwrap(), 2);
     drop(wal);
     assert_eq!(Wal::valid_snapshots(&fs, dir()).unwrap(), std::slice::from_ref(&at));
     assert_eq!(open(&fs, &at).unwrap().1, recovered);

@@ -175,6 +175,7 @@ impl World {
             timer_us: 0,
             writing: false,
             applying: false,
+            is_chore_planned: false,
             clock_ahead_ms: self.rng.random_range(0..100_000),
             tick_pace: 1000,
             clock_pace: drift,

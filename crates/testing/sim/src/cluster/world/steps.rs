@@ -28,6 +28,7 @@ const LEASES_US: u64 = 500_000;
 /// of the term first.
 const UNSAVED_US: u64 = 400_000;
 const STALL_US_MAX: u64 = 400_000;
+const SLOW_CHORE_US_MAX: u64 = 12_000_000;
 
 impl World {
     pub(super) fn step(&mut self) -> Result<(), Failure> {
@@ -91,6 +92,10 @@ impl World {
             }
             Task::Timer => self.attempt(member, |live| live.settle(now_ms)),
             Task::Write => self.write(member),
+            Task::Chore => {
+                self.slot(member).is_chore_planned = false;
+                self.attempt(member, |live| live.workers.run_chore())
+            }
             Task::Apply => {
                 self.slot(member).applying = false;
                 self.attempt(member, |live| live.apply(now_ms))?;
@@ -161,7 +166,8 @@ impl World {
             let what = format!("member {member} stopped at entry {kept} and starts at {applied}");
             return fail(Check::Restart, what);
         }
-        live.check_wal_for_etcd().or_else(|failure| self.excuse_damage(member, failure))?;
+        let checked = live.check_wal_for_etcd().and_then(|()| live.check_snapshot_file());
+        checked.or_else(|failure| self.excuse_damage(member, failure))?;
         self.check_vote_is_kept(member)?;
         self.check_change_is_kept(member)?;
 
@@ -175,6 +181,7 @@ impl World {
         let slot = self.slot(member);
         slot.writing = false;
         slot.applying = false;
+        slot.is_chore_planned = false;
         slot.tick_pace = pace;
         self.schedule(pace, member, Task::Tick);
         self.schedule(FLUSH_US, member, Task::Flush);
@@ -244,6 +251,7 @@ impl World {
             self.handle_output(member, output)?;
         }
         self.schedule_jobs(member);
+        self.schedule_chore(member);
         self.set_timer(member);
         Ok(())
     }
@@ -347,9 +355,30 @@ impl World {
         }
     }
 
+    /// Schedules the WAL's chore, which is sometimes so slow that later snapshots overtake it.
+    fn schedule_chore(&mut self, member: u64) {
+        let has_chore = self.live(member).is_some_and(|live| live.workers.chore.is_some());
+        if !has_chore || std::mem::replace(&mut self.slot(member).is_chore_planned, true) {
+            return;
+        }
+
+        // A member that is cut off is the most likely to get a snapshot from the leader next.
+        let is_cut_off = self.cut.iter().any(|(_, to)| *to == member);
+        let is_slow = self.faulty && self.rng.random_bool(if is_cut_off { 0.5 } else { 0.05 });
+        let longest = if is_slow { SLOW_CHORE_US_MAX } else { 2 * self.swarm.sync_us.1 };
+        let delay_us = self.rng.random_range(0..longest);
+        self.schedule(delay_us, member, Task::Chore);
+    }
+
     fn write(&mut self, member: u64) -> Result<(), Failure> {
         let now_ms = self.clock(member);
         self.slot(member).writing = false;
+        let overtakes = self.live(member).is_some_and(Live::overtakes_chore);
+        if overtakes && self.faulty && self.rng.random_bool(0.5) {
+            self.count("crashes while a snapshot overtakes a chore");
+            return self.crash(member, true);
+        }
+
         self.attempt(member, |live| live.write(now_ms))?;
         let voted = |live: &mut Live| std::mem::take(&mut live.workers.voted);
         let voted = self.slot(member).live.as_mut().is_some_and(voted);
