@@ -31,6 +31,10 @@ const PREPARE_AFTER_BYTES: u64 = 24 << 20;
 const STAND_IN_BACKLOG_BYTES: usize = 16 << 10;
 /// A write and sync that takes longer than this is logged.
 const SYNC_SLOW: Duration = Duration::from_secs(1);
+/// A chore that takes longer than this is reported, because the WAL grows meanwhile.
+const CHORE_SLOW: Duration = Duration::from_secs(60);
+/// The subject of the condition for a purge that fails or hangs.
+const PURGE: &str = "purge old WAL segments and snapshot files";
 
 /// The state of the WAL worker.
 pub(crate) struct WalLoop {
@@ -40,8 +44,8 @@ pub(crate) struct WalLoop {
     segments_cut: u64,
     /// Whether a Raft snapshot was requested to release segments, and has not been recorded yet.
     awaits_snapshot: bool,
-    /// The thread of the last chore.
-    chore: Option<JoinHandle<()>>,
+    /// The thread of the last chore, and when it began.
+    chore: Option<(JoinHandle<()>, Instant)>,
 }
 
 /// Runs the WAL thread, which acknowledges each sync with [`NodeEvent::Persisted`].
@@ -117,9 +121,27 @@ impl WalLoop {
         }
 
         self.prepare_segment_if_due(handle);
+        self.start_chore_if_due(handle);
+    }
+
+    fn start_chore_if_due(&mut self, handle: &Handle) {
         if let Some(chore) = self.writer.chore() {
-            self.chore = start_chore(chore, handle);
+            self.chore = start_chore(chore, handle).map(|thread| (thread, Instant::now()));
         }
+
+        if let Some((thread, began)) = &self.chore
+            && !thread.is_finished()
+            && began.elapsed() > CHORE_SLOW
+        {
+            let limit = GoDuration::from(CHORE_SLOW);
+            conditions::attempted(PURGE, Some(format!("the disk has not finished within {limit}")));
+        }
+    }
+
+    fn await_chore(&mut self, handle: &Handle) {
+        let Some((thread, _)) = self.chore.take() else { return };
+        let ended = handle.store.disks.log_pulse.during(|| thread.join());
+        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     }
 
     /// Takes one step of the writer and records its metrics. A disk failure is fatal.
@@ -169,6 +191,9 @@ impl WalLoop {
         let disks = &handle.store.disks;
         let is_low = disks.is_wal_disk_low();
         if is_low != self.writer.is_shrunk() {
+            // No purge can begin beside a chore, and writes must not use up the space meanwhile.
+            self.await_chore(handle);
+
             let size =
                 if is_low { SMALL_SEGMENT_BYTES } else { wal::Options::default().segment_bytes };
             let resized = disks.log_pulse.during(|| self.writer.shrink(is_low, size));
@@ -201,10 +226,7 @@ impl WalLoop {
 
     /// Finishes the chores, writes any buffered data and closes the WAL.
     pub(crate) fn close(mut self, handle: &Handle) {
-        if let Some(thread) = self.chore.take() {
-            let ended = handle.store.disks.log_pulse.during(|| thread.join());
-            ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        }
+        self.await_chore(handle);
         self.writer.take_back_chores();
         self.run_jobs(handle, std::iter::empty(), |_| ());
 
@@ -274,5 +296,5 @@ fn log_purge(Purged { segments, snapshots, error }: Purged) {
     if segments + snapshots > 0 {
         tracing::info!(segments, snapshots, "purged old WAL segments and snapshot files");
     }
-    conditions::attempted("purge old WAL segments and snapshot files", error);
+    conditions::attempted(PURGE, error);
 }
