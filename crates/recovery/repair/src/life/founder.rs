@@ -144,8 +144,8 @@ fn lower_witness<'r>(
     one_witness(peers.filter(|it| it.has_quorum()), needed)
 }
 
-/// Returns one of the published voters among `peers`, if as many as `needed` may have the same data.
-/// A member with several peer URLs has sent several reports.
+/// Returns one of the published voters among `peers`, if as many as `needed` may have the same
+/// data. A member with several peer URLs has sent several reports.
 fn one_witness<'r>(
     peers: impl Iterator<Item = &'r MemberReport>,
     needed: usize,
