@@ -81,7 +81,7 @@ impl Live {
         received::remove_temporary(&*fs, &snap_dir())?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshots = Wal::newest_snapshots(&*fs, &wal_dir())?;
-        let snapshot = snapshots.last().cloned().ok_or("the log has no snapshot record")?;
+        let snapshot = snapshots.last().cloned().ok_or(wal::Error::SnapshotNotFound)?;
         let keep = Keep::for_restart(consistent_index(&*backend)?, tuning.raft.max_log_bytes);
         let (locked, log) = Wal::lock(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone(), keep)?;
         let paired = check_own_pair(&*fs, &*backend, &log)?;
