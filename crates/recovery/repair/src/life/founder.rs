@@ -2,11 +2,12 @@
 //! ones, or restored beside ones that were not.
 //!
 //! A restore writes the same IDs and first entries as a founding, so Raft sees matching logs and
-//! sends no snapshot. Only the revisions show the difference. The check precedes the member's
-//! publication, so a member that is not published has never served, and one peer can stop it.
+//! sends no snapshot. Only the revisions show the difference. An empty member is checked before its
+//! first publication, so it has never served, and one peer can stop it.
 //!
-//! A member that was restored alone replays its former publication while it catches up. After a
-//! restart it cannot tell whether it has served, and stops only if a majority shares other data.
+//! A restored member replays its former publication while it catches up, so it is checked at every
+//! start until its first Raft snapshot. It stops only if a majority of the voters share other data.
+//! They keep the quorum, even if the operator goes on to restore them one at a time.
 
 use std::collections::BTreeMap;
 
@@ -33,9 +34,10 @@ pub struct Founder {
 #[derive(Clone, Copy)]
 enum Origin {
     Empty,
-    /// It takes this many voters with other data to stop the member.
     Restored {
-        witnesses: usize,
+        majority: usize,
+        /// The time for a present peer's report.
+        present_ms: u64,
     },
 }
 
@@ -60,14 +62,14 @@ impl Founder {
         // The snapshot of a restore has one entry for each member.
         let voters = members.voters().count();
         let is_restored =
-            voters > 1 && recorded.0 == voters as u64 && !is_on(Mutant::LoneRestoreServes);
+            voters > 2 && recorded.0 == voters as u64 && !is_on(Mutant::LoneRestoreServes);
+        let restored = |present_ms| Origin::Restored { majority: voters / 2 + 1, present_ms };
 
         let origin = match is_published {
             false if began_empty => Origin::Empty,
-            false if is_restored => Origin::Restored { witnesses: 1 },
-            true if is_restored && voters > 2 && !is_on(Mutant::RestoreCheckedOnce) => {
-                Origin::Restored { witnesses: voters / 2 + 1 }
-            }
+            false if is_restored => restored(PRESENT_MS),
+            // A member that may have served does not wait for a slow peer.
+            true if is_restored && !is_on(Mutant::RestoreCheckedOnce) => restored(REPORT_MS),
             _ => return None,
         };
         (commit.0 > 0).then_some(Founder { commit, origin })
@@ -78,8 +80,9 @@ impl Founder {
         let leader = host.await_leader(self.commit).await;
         match self.origin {
             Origin::Empty => check_empty(host, leader).await,
-            Origin::Restored { witnesses } => {
-                check_restored(host, leader, self.commit, witnesses).await
+            Origin::Restored { majority, present_ms } => {
+                let earlier = ask_peers(host, leader, present_ms).await;
+                check_restored(host, self.commit, &earlier, majority).await
             }
         }
     }
@@ -89,14 +92,11 @@ impl Founder {
 /// On the restored data, puts lead to a higher one, and transactions that compare to a lower one.
 async fn check_restored(
     host: &impl Running,
-    leader: MemberId,
     commit: RaftIndex,
-    needed: usize,
+    earlier: &[MemberReport],
+    majority: usize,
 ) -> Result<(), Stop> {
-    // A member that may have served does not wait for a slow peer.
-    let limit_ms = if needed > 1 { REPORT_MS } else { PRESENT_MS };
-    let earlier = ask_peers(host, leader, limit_ms).await;
-    if earlier.len() < needed {
+    if earlier.len() < majority {
         return Ok(());
     }
 
@@ -105,56 +105,35 @@ async fn check_restored(
         host.await_leader(commit).await;
     }
     let Some(own) = host.report().await else { return Ok(()) };
-    if let Some(witness) = higher_witness(&own, &earlier, needed) {
+    let higher = earlier.iter().filter(|it| it.commit <= own.commit && it.revision > own.revision);
+    if let Some(witness) = witness(higher, majority) {
         return Err(restored_alone(&own, witness));
     }
-    if earlier.iter().any(|other| other.revision >= own.revision) {
+    if earlier.iter().filter(|it| it.revision < own.revision).count() < majority {
         return Ok(());
     }
 
     // A peer may only be behind, unless it has confirmed a read since this member's report.
     let urls = earlier.iter().filter_map(MemberReport::own).flat_map(|it| it.urls.clone());
     let later = reports(host, &Vec::from_iter(urls), Query::Quorum).await;
-    lower_witness(&own, &later, needed).map_or(Ok(()), |it| Err(restored_alone(&own, it)))
-}
-
-/// Returns a peer that has served, and had a higher revision before the member caught up. The other
-/// peers must be higher too, or may merely be behind that one.
-fn higher_witness<'r>(
-    own: &MemberReport,
-    earlier: &'r [MemberReport],
-    needed: usize,
-) -> Option<&'r MemberReport> {
-    let is_higher = |it: &MemberReport| it.commit <= own.commit && it.revision > own.revision;
-    let witness = one_witness(earlier.iter().filter(|it| is_higher(it)), needed)?;
-    earlier.iter().all(|it| is_higher(it) || may_agree(it, witness)).then_some(witness)
-}
-
-/// Returns a peer that has served, if all peers have lower revisions after the member's report. One
-/// that has never served is an empty founder, which stops itself.
-fn lower_witness<'r>(
-    own: &MemberReport,
-    later: &'r [MemberReport],
-    needed: usize,
-) -> Option<&'r MemberReport> {
     let peers = later.iter().filter(|it| it.cluster == own.cluster && it.member != own.member);
-    if peers.clone().any(|it| it.revision >= own.revision) {
-        return None;
-    }
-    one_witness(peers.filter(|it| it.has_quorum()), needed)
+    let lower = peers.filter(|it| it.has_quorum() && it.revision < own.revision);
+    witness(lower, majority).map_or(Ok(()), |it| Err(restored_alone(&own, it)))
 }
 
-/// Returns one of the published voters among `peers`, if as many as `needed` may have the same
-/// data. A member with several peer URLs has sent several reports.
-fn one_witness<'r>(
+/// Returns one of the voters among `peers`, if a `majority` of them may have the same data. One
+/// that has never served does not count, because it may be an empty founder, which stops itself.
+fn witness<'r>(
     peers: impl Iterator<Item = &'r MemberReport>,
-    needed: usize,
+    majority: usize,
 ) -> Option<&'r MemberReport> {
     let is_learner = |it: &MemberReport| it.own().is_some_and(|own| own.is_learner);
     let voters = peers.filter(|it| is_published(it) && !is_learner(it));
-    let witnesses: BTreeMap<_, _> = voters.map(|it| (it.member, it)).collect();
-    let agreeing = |one: &MemberReport| witnesses.values().filter(|it| may_agree(one, it)).count();
-    witnesses.values().copied().find(|it| agreeing(it) >= needed)
+    // A member with several peer URLs has sent several reports.
+    let voters: BTreeMap<_, _> = voters.map(|it| (it.member, it)).collect();
+
+    let agreeing = |one: &MemberReport| voters.values().filter(|it| may_agree(one, it)).count();
+    voters.values().copied().find(|it| agreeing(it) >= majority)
 }
 
 /// Returns whether the entries between two reports can explain the difference of their revisions.
@@ -233,7 +212,6 @@ fn refusal(own: &MemberReport, others: &[MemberReport]) -> Option<Outdated> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reports::Activity;
 
     #[test]
     fn only_a_higher_revision_for_the_same_log_stops_an_unpublished_member() {
@@ -250,61 +228,24 @@ mod tests {
         assert_eq!(refusal(&own, &[at(9, 6)]), None);
     }
 
-    fn peer(id: u64, revision: i64, activity: Activity) -> MemberReport {
-        MemberReport {
-            member: MemberId(id),
-            revision,
-            activity,
-            client_urls: [(MemberId(id), vec!["http://peer:2379".to_owned()])].into(),
-            ..MemberReport::default()
-        }
-    }
-
     #[test]
-    fn only_peers_that_have_served_and_all_have_another_revision_stop_a_restored_member() {
-        let own = peer(1, 14, Activity::Running);
-        let lower = peer(2, 8, Activity::InQuorum);
-        assert!(lower_witness(&own, std::slice::from_ref(&lower), 1).is_some());
-
-        let unpublished = MemberReport { client_urls: Default::default(), ..lower.clone() };
-        assert_eq!(lower_witness(&own, &[unpublished], 1), None);
-        assert_eq!(lower_witness(&own, &[peer(2, 8, Activity::Running)], 1), None);
-        assert_eq!(lower_witness(&own, &[lower, peer(3, 14, Activity::InQuorum)], 1), None);
-
-        let higher = peer(2, 20, Activity::Running);
-        assert!(higher_witness(&own, std::slice::from_ref(&higher), 1).is_some());
-        let of_longer_log = MemberReport { commit: RaftIndex(1), ..higher.clone() };
-        assert_eq!(higher_witness(&own, &[of_longer_log], 1), None);
-        assert_eq!(higher_witness(&own, &[higher, peer(3, 14, Activity::Running)], 1), None);
-    }
-
-    #[test]
-    fn one_peer_does_not_stop_a_restored_member_that_may_have_served() {
-        let own = peer(1, 14, Activity::Running);
-        let lower = |id| peer(id, 8, Activity::InQuorum);
-        assert!(lower_witness(&own, &[lower(2), lower(3)], 2).is_some());
-        assert_eq!(lower_witness(&own, &[lower(2), lower(2)], 2), None);
-        assert_eq!(lower_witness(&own, &[lower(2), peer(3, 8, Activity::Running)], 2), None);
-
-        let higher = |id| peer(id, 20, Activity::Running);
-        assert!(higher_witness(&own, &[higher(2), higher(3)], 2).is_some());
-        let members = vec![Peer { id: MemberId(3), is_learner: true, ..Peer::default() }];
-        let learner = MemberReport { members, ..higher(3) };
-        assert_eq!(higher_witness(&own, &[higher(2), learner], 2), None);
-
-        let of_third_snapshot = peer(3, 17, Activity::Running);
-        assert_eq!(higher_witness(&own, &[higher(2), of_third_snapshot], 2), None);
-    }
-
-    #[test]
-    fn a_peer_that_is_behind_does_not_vouch_for_a_restored_member() {
+    fn only_a_majority_of_published_voters_with_the_same_data_stops_a_restored_member() {
         let at = |id, index, revision| MemberReport {
+            member: MemberId(id),
             commit: RaftIndex(index),
             applied: RaftIndex(index),
-            ..peer(id, revision, Activity::Running)
+            revision,
+            client_urls: [(MemberId(id), vec!["http://peer:2379".to_owned()])].into(),
+            ..MemberReport::default()
         };
-        let own = at(1, 30, 14);
-        assert!(higher_witness(&own, &[at(2, 30, 20), at(3, 22, 12)], 1).is_some());
-        assert_eq!(higher_witness(&own, &[at(2, 30, 20), at(3, 28, 12)], 1), None);
+        let stops = |other| witness([at(2, 30, 20), other].iter(), 2).is_some();
+        assert!(stops(at(3, 30, 20)));
+        assert!(stops(at(3, 27, 17)), "it is merely behind");
+        assert!(!stops(at(3, 28, 17)), "it has a third snapshot");
+        assert!(!stops(at(2, 30, 20)), "it is the same member");
+
+        assert!(!stops(MemberReport { client_urls: Default::default(), ..at(3, 30, 20) }));
+        let members = vec![Peer { id: MemberId(3), is_learner: true, ..Peer::default() }];
+        assert!(!stops(MemberReport { members, ..at(3, 30, 20) }));
     }
 }
