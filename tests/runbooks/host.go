@@ -42,6 +42,8 @@ type volume struct {
 	origin manifest
 	// Whether the directory was restored or copied as a cluster of one, and has not grown since.
 	isSole bool
+	// Whether it was restored as one of several members, while most of them ran with its cluster ID.
+	isLoneRestore bool
 }
 
 type host struct {

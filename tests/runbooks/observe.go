@@ -39,6 +39,8 @@ type outcome struct {
 	running string
 	// Those of them that are a restored or old cluster of one, beside others with its cluster ID.
 	sole string
+	// Those of them that were restored while a majority of their cluster ran.
+	loneRestores string
 
 	// The faults that have not struck, and the allowances that have excused others.
 	missed  []string
@@ -98,6 +100,9 @@ func (s *site) recordEnding() {
 	for _, h := range hosts {
 		if h.isSole && slices.ContainsFunc(hosts, func(other *host) bool { return other != h && other.origin == h.origin }) {
 			s.sole += h.member.Name
+		}
+		if h.isLoneRestore {
+			s.loneRestores += h.member.Name
 		}
 	}
 

@@ -131,6 +131,16 @@ func (s *site) save(a action) {
 	})
 }
 
+// countRunning returns how many supervised hosts have the cluster ID of this origin.
+func (s *site) countRunning(origin manifest) (count int) {
+	for _, h := range s.hosts {
+		if h.isSupervised() && h.origin == origin {
+			count++
+		}
+	}
+	return count
+}
+
 // restore replaces the data of stopped hosts. They are the whole new cluster, unless `listed` names it.
 func (s *site) restore(a action) {
 	for _, h := range s.all(a.hosts) {
@@ -138,6 +148,7 @@ func (s *site) restore(a action) {
 		h.manifest = manifest{listed: cmp.Or(a.options["listed"], a.hosts), token: a.options["token"]}
 		h.origin = h.manifest
 		h.isSole = len(h.listed) == 1
+		h.isLoneRestore = 2*s.countRunning(h.origin) > len(h.listed) && len(h.listed) > 2
 
 		command := slices.Concat([]string{"snapshot", "restore", s.path("snapshot.db")},
 			h.member.Identity(), s.clusterFlags(h.manifest))
@@ -162,7 +173,7 @@ func (s *site) copy(a action) {
 // keep takes the copies of running members that a later rollback returns to.
 func (s *site) keep(a action) {
 	for _, h := range s.all(a.hosts) {
-		h.kept = volume{h.manifest, h.origin, len(h.members()) == 1}
+		h.kept = volume{manifest: h.manifest, origin: h.origin, isSole: len(h.members()) == 1}
 		h.copyTo(h.member.Data + ".kept")
 		h.keptChecksum = checksum(h.member.Data + ".kept")
 		h.hasWrittenSinceKeep = false

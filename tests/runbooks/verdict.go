@@ -83,6 +83,31 @@ var differences = []difference{
 			return ours.soleGaveWay() && ours.against(theirs) == idleMembers
 		},
 	},
+	{
+		name:      "lone-restore-exits",
+		situation: "One of three or more members is restored under its former IDs, while the others run and still have their whole Raft log.",
+		etcd:      "The member applies that log to the restored data, and serves the mixture.",
+		oxetcd:    "The others serve. The member exits until you remove it and add it again, or restore all members together.",
+		applies:   loneRestoreGaveWay,
+	},
+}
+
+// loneRestoreGaveWay returns whether a majority serves one history, and only lone restores are
+// missing from it. The runbook may have failed at one of those.
+func loneRestoreGaveWay(ours, theirs outcome) bool {
+	if len(ours.histories) != 1 {
+		return false
+	}
+	idle := without(ours.running, ours.histories[0].hosts)
+	if 2*len(idle) >= len(ours.running) || without(idle, ours.loneRestores) != "" {
+		return false
+	}
+
+	isStuckAt := func(host string) bool { return strings.Contains(ours.stuck, "("+host+": ") }
+	if ours.against(theirs) == stuckRunbook {
+		return slices.ContainsFunc(each(idle), isStuckAt)
+	}
+	return ours.against(theirs) == idleMembers
 }
 
 // soleGaveWay returns whether all members serve one history, except a sole voter with their cluster ID.

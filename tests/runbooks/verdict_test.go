@@ -18,12 +18,14 @@ func ending(text string) outcome {
 	for word := range strings.FieldsSeq(text) {
 		switch name, value, _ := strings.Cut(word, ":"); name {
 		case "stuck":
-			o.stuck = "an action"
+			o.stuck = "an action (" + value + ": an error)"
 			o.done = 0
 		case "harmed":
 			o.harmed = strings.Split(value, ",")
 		case "sole":
 			o.sole = value
+		case "lone":
+			o.loneRestores = value
 		default:
 			o.histories = append(o.histories, history{name, each(value)})
 		}
@@ -83,6 +85,14 @@ func TestEtcdSetsTheStandardAndDifferencesAreNarrow(t *testing.T) {
 		{"bc:1 sole:a", "abc:12", worse},
 		{"b:12 sole:a", "abc:12", worse},
 		{"a:1 bc:12 sole:a", "abc:12", worse},
+
+		{"bc:12 lone:ab", "abc:12", "lone-restore-exits"},
+		{"bc:1 lone:ab stuck:a", "abc:12", "lone-restore-exits"},
+		{"bc:1 lone:ab stuck:b", "abc:12", worse},
+		{"bc:1 lone:ab", "abc:12", worse},
+		{"ab:12 lone:ab", "abc:12", worse},
+		{"c:12 lone:ab", "abc:12", worse},
+		{"lone:ab stuck:a", "abc:12", worse},
 	} {
 		if found := resultOf(c.ours, c.theirs).verdict(); found != c.expected {
 			t.Errorf("%q against %q is %q, expected %q", c.ours, c.theirs, found, c.expected)
