@@ -6,8 +6,8 @@
 //! first publication, so it has never served, and one peer can stop it.
 //!
 //! A restored member replays its former publication while it catches up, so it is checked at every
-//! start until its first Raft snapshot. It stops only if a majority of the voters share other data.
-//! They keep the quorum, even if the operator goes on to restore them one at a time.
+//! start until its first Raft snapshot. It stops only if a majority of the voters share other data,
+//! so that the cluster keeps its quorum.
 
 use std::collections::BTreeMap;
 
@@ -34,11 +34,8 @@ pub struct Founder {
 #[derive(Clone, Copy)]
 enum Origin {
     Empty,
-    Restored {
-        majority: usize,
-        /// The time for a present peer's report.
-        present_ms: u64,
-    },
+    /// It waits this long for the report of a peer that takes part in Raft.
+    Restored(u64),
 }
 
 impl Founder {
@@ -63,13 +60,14 @@ impl Founder {
         let voters = members.voters().count();
         let is_restored =
             voters > 2 && recorded.0 == voters as u64 && !is_on(Mutant::LoneRestoreServes);
-        let restored = |present_ms| Origin::Restored { majority: voters / 2 + 1, present_ms };
 
         let origin = match is_published {
             false if began_empty => Origin::Empty,
-            false if is_restored => restored(PRESENT_MS),
+            false if is_restored => Origin::Restored(PRESENT_MS),
             // A member that may have served does not wait for a slow peer.
-            true if is_restored && !is_on(Mutant::RestoreCheckedOnce) => restored(REPORT_MS),
+            true if is_restored && !is_on(Mutant::RestoreCheckedOnce) => {
+                Origin::Restored(REPORT_MS)
+            }
             _ => return None,
         };
         (commit.0 > 0).then_some(Founder { commit, origin })
@@ -80,9 +78,9 @@ impl Founder {
         let leader = host.await_leader(self.commit).await;
         match self.origin {
             Origin::Empty => check_empty(host, leader).await,
-            Origin::Restored { majority, present_ms } => {
+            Origin::Restored(present_ms) => {
                 let earlier = ask_peers(host, leader, present_ms).await;
-                check_restored(host, self.commit, &earlier, majority).await
+                check_restored(host, self.commit, &earlier).await
             }
         }
     }
@@ -94,9 +92,9 @@ async fn check_restored(
     host: &impl Running,
     commit: RaftIndex,
     earlier: &[MemberReport],
-    majority: usize,
 ) -> Result<(), Stop> {
-    if earlier.len() < majority {
+    // One peer is never a majority.
+    if earlier.len() < 2 {
         return Ok(());
     }
 
@@ -105,6 +103,9 @@ async fn check_restored(
         host.await_leader(commit).await;
     }
     let Some(own) = host.report().await else { return Ok(()) };
+    // The cluster may have grown since the restore.
+    let majority = own.voters().count() / 2 + 1;
+
     let higher = earlier.iter().filter(|it| it.commit <= own.commit && it.revision > own.revision);
     if let Some(witness) = witness(higher, majority) {
         return Err(restored_alone(&own, witness));

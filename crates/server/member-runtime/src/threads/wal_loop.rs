@@ -191,7 +191,7 @@ impl WalLoop {
         let disks = &handle.store.disks;
         let is_low = disks.is_wal_disk_low();
         if is_low != self.writer.is_shrunk() {
-            // No purge can begin beside a chore, and writes must not use up the space meanwhile.
+            // No purge can begin beside a chore. After this wait, only queued writes precede it.
             self.await_chore(handle);
 
             let size =
