@@ -112,6 +112,11 @@ func (h *host) hasData() bool {
 	return err == nil
 }
 
+func (h *host) isMarkedOutdated() bool {
+	_, err := os.Stat(filepath.Join(h.member.Data, "member", "oxetcd.outdated"))
+	return err == nil
+}
+
 func (h *host) revive() {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()

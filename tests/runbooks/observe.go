@@ -1,4 +1,4 @@
-// What clients see of a site. Nothing here reads a member's log or files.
+// What clients see of a site. Nothing here reads a member's log or data.
 
 package main
 
@@ -39,7 +39,7 @@ type outcome struct {
 	running string
 	// Those of them that are a restored or old cluster of one, beside others with its cluster ID.
 	sole string
-	// Those of them that were restored while a majority of their cluster ran.
+	// Those of them that were restored while a majority of their cluster ran, and have refused to serve.
 	loneRestores string
 
 	// The faults that have not struck, and the allowances that have excused others.
@@ -101,7 +101,7 @@ func (s *site) recordEnding() {
 		if h.isSole && slices.ContainsFunc(hosts, func(other *host) bool { return other != h && other.origin == h.origin }) {
 			s.sole += h.member.Name
 		}
-		if h.isLoneRestore {
+		if h.isLoneRestore && h.isMarkedOutdated() {
 			s.loneRestores += h.member.Name
 		}
 	}

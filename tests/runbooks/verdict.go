@@ -85,7 +85,7 @@ var differences = []difference{
 	},
 	{
 		name:      "lone-restore-exits",
-		situation: "One of three or more members is restored under its former IDs, while the others run and still have their whole Raft log.",
+		situation: "A member is restored under its former IDs, while a majority of the voters run without it and still have their whole Raft log.",
 		etcd:      "The member applies that log to the restored data, and serves the mixture.",
 		oxetcd:    "The others serve. The member exits until you remove it and add it again, or restore all members together.",
 		applies:   loneRestoreGaveWay,
@@ -104,10 +104,21 @@ func loneRestoreGaveWay(ours, theirs outcome) bool {
 	}
 
 	isStuckAt := func(host string) bool { return strings.Contains(ours.stuck, "("+host+": ") }
-	if ours.against(theirs) == stuckRunbook {
-		return slices.ContainsFunc(each(idle), isStuckAt)
+	if ours.against(theirs) == stuckRunbook && theirs.isSound() {
+		acknowledged := theirs.histories[0].upTo(ours.done)
+		return slices.ContainsFunc(each(idle), isStuckAt) && ours.histories[0].hasKeysOf(acknowledged)
 	}
 	return ours.against(theirs) == idleMembers
+}
+
+// upTo returns the history without the writes of later actions.
+func (h history) upTo(action int) history {
+	h.keys = slices.DeleteFunc(slices.Clone(h.keys), func(key string) bool {
+		var writer int
+		_, err := fmt.Sscanf(key, writePrefix+"%d/", &writer)
+		return err == nil && writer > action
+	})
+	return h
 }
 
 // soleGaveWay returns whether all members serve one history, except a sole voter with their cluster ID.

@@ -87,8 +87,9 @@ func TestEtcdSetsTheStandardAndDifferencesAreNarrow(t *testing.T) {
 		{"a:1 bc:12 sole:a", "abc:12", worse},
 
 		{"bc:12 lone:ab", "abc:12", "lone-restore-exits"},
-		{"bc:1 lone:ab stuck:a", "abc:12", "lone-restore-exits"},
-		{"bc:1 lone:ab stuck:b", "abc:12", worse},
+		{"bc:12 lone:ab stuck:a", "abc:12", "lone-restore-exits"},
+		{"bc:1 lone:ab stuck:a", "abc:12", worse},
+		{"bc:12 lone:ab stuck:b", "abc:12", worse},
 		{"bc:1 lone:ab", "abc:12", worse},
 		{"ab:12 lone:ab", "abc:12", worse},
 		{"c:12 lone:ab", "abc:12", worse},
