@@ -215,7 +215,11 @@ func (p *plan) restoreOn(hosts string) {
 	p.replace(hosts, func() { p.add("restore %s%s; start %s", hosts, options, hosts) })
 }
 
+// restoreInTurn first waits out `nameLag`, during which oxetcd serves and etcd does not. A leader that
+// stops cannot hand over to a member whose name is stale, and on both servers, a restored member
+// exits under a leader that remembers its log.
 func (p *plan) restoreInTurn() {
+	p.add("wait; wait; wait")
 	options := p.save()
 	for _, host := range each(p.members) {
 		p.halt(host)
