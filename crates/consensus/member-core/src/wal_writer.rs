@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Each step changes the disk once, so that the simulator can crash a member between any two of
-//! them. The work that is due is a [`Chore`], which the caller runs beside the later jobs. While
+//! them. The work that is due is a [`Chore`], which the caller runs during the later jobs. While
 //! the disk is nearly full, chores are steps instead, so that writes cannot outrun the purges.
 //!
 //! Invariants:

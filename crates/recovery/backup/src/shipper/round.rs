@@ -20,7 +20,7 @@
 //! ```
 //!
 //! Entry 120 itself stays in the WAL, because a leader recognizes its timeline by that entry. The
-//! restore point is derived anew each time, so it moves back if an object that it needs is lost.
+//! restore point is derived in every round, so it moves back if an object that it needs is lost.
 
 use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};

@@ -344,7 +344,7 @@ impl Live {
             }
         }
 
-        // The chore goes on while the WAL waits for its sync.
+        // The chore continues while the WAL waits for its sync.
         if let Some(chore) = self.workers.chore.take() {
             let seed = seed.unwrap_or(now_ms);
             let operations = [Operation::Sync, Operation::SyncDir, Operation::Remove];
