@@ -116,11 +116,17 @@ impl DataDir {
 
         let backend = self.lossy_restore_advice().map(|it| format!("from the backend with {it}"));
         let backup = self.backup_advice(None, "").map(|it| format!("from the backup with {it}"));
+        // A restore also prints the start revision, which says nothing about the data.
+        let label = if self.has_current_backend() {
+            "all writes up to revision"
+        } else {
+            "latest-revision"
+        };
         let sources = match (backend, backup) {
             (Some(backend), Some(backup)) => format!(
                 "{backend}, or {backup}. Either may lack the latest writes, so choose the backup if \
                  etcdctl backup ls shows a later revision than the first command reports after \
-                 \"all writes up to revision\""
+                 \"{label}\""
             ),
             (Some(only), None) | (None, Some(only)) => {
                 format!("{only}, which may lack the latest writes")
