@@ -6,10 +6,15 @@ use std::{
     io::Read,
     os::unix::fs::{FileExt, PermissionsExt},
     process::Stdio,
+    sync::Arc,
 };
 
+use api::{raftpb::Entry, walpb};
+use bytes::Bytes;
 use cluster::process::all_output;
 use datadir::DataDir;
+use vfs::os::OsFs;
+use wal::Wal;
 
 use crate::process::Process;
 
@@ -62,15 +67,20 @@ fn hashkv_restore_and_export_include_the_writes_that_a_crash_left_in_the_wal() {
     assert!(run(&member, &running, false).contains("stop the member first"));
 }
 
-#[test]
-fn a_restore_of_one_member_keeps_the_writes_that_its_commit_index_does_not_cover() {
+/// Returns two killed members with revisions 2 and 3 in their WALs. The commit index does not cover
+/// the last one.
+fn crashed_pair() -> [Process; 2] {
     let mut members = Process::pair_with("http", &["--backend-batch-interval=1h"]);
     members.iter().for_each(|member| member.wait_for("updated storage version"));
     run(&members[0], "ctl put a 1", true);
     run(&members[0], "ctl put b 1", true);
     members.iter_mut().for_each(Process::kill);
+    members
+}
 
-    for member in &members {
+#[test]
+fn a_restore_of_one_member_keeps_the_writes_that_its_commit_index_does_not_cover() {
+    for member in &crashed_pair() {
         let report = restore(member, BACKEND, "alone --start-revision now");
         assert!(report.contains("Restored all writes up to revision 3 "), "{report}");
         assert!(report.contains("Add any other members as new members"), "{report}");
@@ -81,6 +91,25 @@ fn a_restore_of_one_member_keeps_the_writes_that_its_commit_index_does_not_cover
         assert!(report.contains("Restored all writes up to revision 2 "), "{report}");
         assert!(report.contains("--initial-cluster that lists only this member"), "{report}");
     }
+}
+
+#[test]
+fn a_restore_keeps_the_committed_writes_if_a_later_entry_cannot_be_applied() {
+    let [member, _] = crashed_pair();
+    let dir = member.path("data/member/wal");
+    let (mut wal, log) =
+        Wal::open(Arc::new(OsFs), &dir, &walpb::Snapshot::default(), wal::Options::default())
+            .unwrap();
+    let last = log.entries.last().unwrap().clone();
+    let undecodable = Entry { index: last.index + 1, data: Bytes::from_static(b"\xff"), ..last };
+    wal.save(None, &[undecodable]).unwrap();
+    wal.sync().unwrap();
+    drop(wal);
+
+    let report = restore(&member, BACKEND, "alone");
+    assert!(report.contains("Warning: the restored data lacks the end of the WAL"), "{report}");
+    assert!(report.contains("It has all writes up to revision 2 "), "{report}");
+    assert!(report.contains("The number of such writes is at most 2."), "{report}");
 }
 
 #[test]
