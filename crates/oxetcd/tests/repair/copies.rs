@@ -125,7 +125,9 @@ fn the_backup_is_offered_before_rows_are_dropped_and_for_a_lost_wal() {
     let plan = check(&member, &plan, true, "may have intact copies of the corrupt rows");
     check(&member, &format!("{} --dry-run", remedy(&plan, "restore --from")), true, "");
     fs::remove_dir_all(member.path("wal")).unwrap();
-    messages.push(check(&member, CHECK, false, "from the backup"));
+    let without_wal = check(&member, CHECK, false, "from the backup");
+    check(&member, remedy(&without_wal, "backup ls"), true, ", revisions ");
+    messages.push(without_wal);
 
     let restores = BTreeSet::from_iter(messages.iter().map(|it| remedy(it, "restore --from")));
     assert_eq!(restores.len(), 1, "{restores:?}");

@@ -114,25 +114,7 @@ impl DataDir {
             );
         }
 
-        let backend = self.lossy_restore_advice().map(|it| format!("from the backend with {it}"));
-        let backup = self.backup_advice(None, "").map(|it| format!("from the backup with {it}"));
-        // A restore also prints the start revision, which says nothing about the data.
-        let label = if self.has_current_backend() {
-            "all writes up to revision"
-        } else {
-            "latest-revision"
-        };
-        let sources = match (backend, backup) {
-            (Some(backend), Some(backup)) => format!(
-                "{backend}, or {backup}. Either may lack the latest writes, so choose the backup if \
-                 etcdctl backup ls shows a later revision than the first command reports after \
-                 \"{label}\""
-            ),
-            (Some(only), None) | (None, Some(only)) => {
-                format!("{only}, which may lack the latest writes")
-            }
-            (None, None) => return refusal.to_string(),
-        };
+        let Some(sources) = self.sources_without_wal() else { return refusal.to_string() };
 
         // Among several members, only a readable WAL header identifies this one.
         let replace = match self.roster().len() > 1 && self.own_peer().is_some() {
@@ -147,6 +129,29 @@ impl DataDir {
             "{refusal}. If the WAL is lost or corrupt and the other members have a quorum, \
              {replace}. Only if no other member has the data, create a new cluster {sources}"
         )
+    }
+
+    /// Returns the restores that need no WAL, and how to choose between them.
+    fn sources_without_wal(&self) -> Option<String> {
+        let backend = self.lossy_restore_advice().map(|it| format!("from the backend with {it}"));
+        let backup = self.backup_advice(None, "").map(|it| format!("from the backup with {it}"));
+        let (Some(backend), Some(backup)) = (&backend, &backup) else {
+            return Some(format!("{}, which may lack the latest writes", backend.or(backup)?));
+        };
+
+        let url = shell_word(&self.record()?.backup?.url);
+        // A restore also prints the start revision, which says nothing about the data.
+        let label = if self.has_current_backend() {
+            "all writes up to revision"
+        } else {
+            "latest-revision"
+        };
+        Some(format!(
+            "{backend}, or {backup}. Either may lack the latest writes, so compare them before \
+             you start the member. If the last range in `etcdctl backup ls --from {url}` ends at \
+             a later revision than the first restore reports after \"{label}\", delete the \
+             directories that this restore has created, and restore the backup"
+        ))
     }
 
     /// Returns the restore from this member's backend, or `None` if there is no backend.

@@ -98,7 +98,7 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
         return Ok(format!("{text}no fault found{limit}\n"));
     }
     print!("{text}");
-    let summary = format!("{faults} faults found");
+    let summary = format!("{faults} {} found", if faults == 1 { "fault" } else { "faults" });
     Err(Failure::error(if is_wal_lost {
         dir.without_wal(summary)
     } else if data_faults > other_faults {

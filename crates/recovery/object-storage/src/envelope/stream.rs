@@ -171,13 +171,18 @@ fn read_header(source: &mut impl BufRead) -> Result<Vec<u8>, Error> {
 }
 
 fn no_matching_key(keys: &Keys, recipients: usize) -> Error {
+    let rotation = "after a rotation, put the old and the new key in one file";
     let text = match keys.decrypt() {
+        true if recipients == 1 => format!(
+            "the object is encrypted for another public key; provide its secret key ({rotation})"
+        ),
         true => format!(
             "the object is encrypted for {recipients} other public keys; provide the secret \
-             key for one of them (after a rotation, put the old and the new key in one file)"
+             key for one of them ({rotation})"
         ),
         false => "the object is encrypted; provide the file that contains its secret key \
-             (AGE-SECRET-KEY-1...)"
+             (AGE-SECRET-KEY-1...) with --encryption-key, or to a member with \
+             --backup-encryption-key"
             .to_owned(),
     };
     Error::new(Kind::Keys, text)

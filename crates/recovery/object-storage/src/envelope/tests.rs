@@ -56,7 +56,7 @@ fn a_missing_or_wrong_key_is_reported() {
     assert_eq!(error.kind, Kind::Keys);
     assert!(error.to_string().contains("provide the file that contains its secret key"), "{error}");
     let error = open(&other_keys(), &sealed, 100).unwrap_err();
-    assert!(error.to_string().contains("encrypted for 1 other public keys"), "{error}");
+    assert!(error.to_string().contains("encrypted for another public key"), "{error}");
 }
 
 #[test]
