@@ -8,6 +8,10 @@
 //!   By Raft's log matching property, all earlier entries are then committed too.
 //!
 //! Returned entries lie before the last synced record, where the WAL no longer changes.
+//!
+//! A snapshot from the leader replaces the entries up to its index, but only with the hard state
+//! that commits it. A member that crashes in between ignores the snapshot's record, and may then
+//! append those entries after it.
 
 use std::{
     collections::VecDeque,
@@ -52,14 +56,23 @@ pub struct Follower {
     /// How many of those are known to be committed. The next field has the size of their data.
     committed: usize,
     committed_bytes: usize,
+    /// The index of a snapshot from the leader, unless a later record shows that it was ignored.
+    received: Option<u64>,
 }
 
 impl Follower {
     /// Starts reading the WAL in `dir` at index `from`, which must not be 0.
     pub fn new(fs: Arc<dyn Fs>, dir: &Path, from: RaftIndex) -> Follower {
-        let dir = dir.to_owned();
-        let read = VecDeque::new();
-        Follower { fs, dir, next: from, position: None, read, committed: 0, committed_bytes: 0 }
+        Follower {
+            fs,
+            dir: dir.to_owned(),
+            next: from,
+            position: None,
+            read: VecDeque::new(),
+            committed: 0,
+            committed_bytes: 0,
+            received: None,
+        }
     }
 
     /// Returns the index of the next entry that [`Follower::read`] will return.
@@ -156,6 +169,9 @@ impl Follower {
             Kind::Crc | Kind::Metadata => {}
             Kind::State => {
                 let state = HardState::decode(record.data).map_err(invalid)?;
+                if self.received.is_some_and(|snapshot| snapshot <= state.commit) {
+                    return Ok(false);
+                }
                 self.commit(state.commit);
             }
             Kind::Snapshot => {
@@ -163,10 +179,16 @@ impl Follower {
                 // A local snapshot follows its entries. A snapshot from the leader replaces entries
                 // that are missing or were never committed.
                 let is_local = |entry: &Entry| entry.term == at.term;
-                return Ok(at.index < self.next.0 || self.entry(at.index).is_some_and(is_local));
+                if at.index >= self.next.0 && !self.entry(at.index).is_some_and(is_local) {
+                    self.received = Some(at.index);
+                }
             }
             Kind::Entry => {
                 let entry = Entry::decode(record.data).map_err(invalid)?;
+                if self.received.is_some_and(|snapshot| snapshot < entry.index) {
+                    return Ok(false);
+                }
+                self.received = None;
                 return Ok(self.push(entry));
             }
         }

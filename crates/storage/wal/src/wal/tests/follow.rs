@@ -110,6 +110,33 @@ fn a_snapshot_of_the_leader_is_a_gap() {
 }
 
 #[test]
+fn a_snapshot_that_a_crash_has_left_uncommitted_is_no_gap() {
+    let (fs, mut log) = log(1 << 20);
+    log.save(Some(&state(1, 5)), &entries(1..=9, 1)).unwrap();
+    log.save_snapshot(&snapshot(8, 2)).unwrap();
+    log.sync().unwrap();
+    let mut early = follower(&fs, 1);
+    let before = early.read(at(8, 2), RaftIndex(8), usize::MAX).unwrap();
+    assert_eq!(before, Followed::Entries(entries(1..=5, 1)));
+
+    log.save(Some(&state(3, 5)), &[]).unwrap();
+    log.save(Some(&state(3, 10)), &entries(6..=10, 2)).unwrap();
+    assert_eq!(read(&mut early, 10, 2), entries(6..=10, 2));
+    assert_eq!(read(&mut follower(&fs, 8), 10, 2), entries(8..=10, 2));
+}
+
+#[test]
+fn the_commit_of_a_snapshot_commits_no_entry_that_it_replaces() {
+    let (fs, mut log) = log(1 << 20);
+    log.save(Some(&state(1, 5)), &entries(1..=9, 1)).unwrap();
+    log.save_snapshot(&snapshot(8, 2)).unwrap();
+    log.save(Some(&state(2, 8)), &[]).unwrap();
+
+    let followed = follower(&fs, 6).read(at(8, 2), RaftIndex(8), usize::MAX).unwrap();
+    assert_eq!(followed, Followed::Gone);
+}
+
+#[test]
 fn entries_of_segments_that_were_removed_are_gone() {
     let (fs, mut wal) = log(1000);
     for index in 1..=40 {
