@@ -165,6 +165,15 @@ func (workers crowd) stir() {
 	time.Sleep(rand.N(5 * time.Millisecond))
 }
 
+// markWrites makes the keys of all later writes end with the text.
+func (workers crowd) markWrites(text string) {
+	for _, w := range workers {
+		w.mutex.Lock()
+		w.mark = text
+		w.mutex.Unlock()
+	}
+}
+
 func (workers crowd) each(order func(w *worker, client string)) {
 	for n := range clientsPerLibrary {
 		for _, w := range workers {

@@ -106,12 +106,14 @@ func flap(tb *testbed) {
 	// Writes gather on a follower without a leader.
 	_, followers := tb.roles()
 	cut := tb.cutOff(followers[0])
+	const gathered = "/gathered"
+	tb.workers.markWrites(gathered)
 	tb.workers.stir()
 	time.Sleep(time.Second)
 
-	// Its link returns just long enough to carry them.
-	tb.links.Reset()
-	deafness := tb.links.DeafenAfter(writesPrefix, followers[0])
+	// Its link returns just long enough to carry them. The connections are not reset, because etcd
+	// would then lose these writes in a closed socket, and the fault would strike only oxetcd.
+	deafness := tb.links.DeafenAfter(gathered, followers[0])
 	cut.End()
 	deafness.Await()
 	time.Sleep(200 * time.Millisecond)

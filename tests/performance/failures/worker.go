@@ -93,6 +93,8 @@ type worker struct {
 	clients map[string]*client
 	writes  map[string]*write
 	watches map[string]*watch
+	// The keys of new writes end with this, so that a fault can recognize them.
+	mark string
 }
 
 func startWorker(l library, logPath string, environment []string) *worker {
@@ -164,7 +166,7 @@ func (w *worker) connect(name string, endpoints []string, deadline, ttl time.Dur
 // put writes a new key, whose version then shows how often the write was applied.
 func (w *worker) put(client string) {
 	w.mutex.Lock()
-	key := fmt.Sprint(writesPrefix, client, "/", len(w.writes))
+	key := fmt.Sprint(writesPrefix, client, "/", len(w.writes), w.mark)
 	w.writes[key] = &write{client: w.clients[client], ordered: time.Now()}
 	w.mutex.Unlock()
 	w.order("put", client, key)
