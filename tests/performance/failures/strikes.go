@@ -110,6 +110,7 @@ func flap(tb *testbed) {
 	tb.workers.markWrites(gathered)
 	tb.workers.stir()
 	time.Sleep(time.Second)
+	tb.workers.markWrites("")
 
 	// Its link returns just long enough to carry them. The connections are not reset, because etcd
 	// would then lose these writes in a closed socket, and the fault would strike only oxetcd.
