@@ -73,7 +73,8 @@ impl Wal {
         let end = reader.record_end();
         let synced = collector.synced.take().filter(|at| at.segment == end.segment);
         let synced = synced.unwrap_or(Position::start_of(end.segment, 0));
-        let last_index = collector.last_index;
+        // An entry that the snapshot covers can follow its record.
+        let last_index = collector.last_index.max(at.index);
         let flipped = collector.flipped.clone();
         let (recovered, metadata) = collector.finish()?;
 
