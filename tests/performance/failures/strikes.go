@@ -53,6 +53,22 @@ func fillBareQuorum(tb *testbed) {
 	for range 200 {
 		step.Must(tb.leader.Client.Put(tb.ctx, "small", ""))
 	}
+
+	warmFreeMemory()
+}
+
+// warmFreeMemory fills and frees the memory that a snapshot will occupy in the page cache. The host of
+// a virtual machine can reclaim free memory, and the first write to it is then ten times slower.
+// That would decide the gap on both servers.
+func warmFreeMemory() {
+	file := step.Must(os.CreateTemp(work, "warm"))
+	chunk := make([]byte, 1<<20)
+	for range 512 {
+		step.Must(file.Write(chunk))
+	}
+
+	step.Check(file.Close())
+	step.Check(os.Remove(file.Name()))
 }
 
 func exchangeFollower(tb *testbed) {
