@@ -22,7 +22,10 @@ import (
 // The requests of this time are not counted, because they open connections.
 const warmUp = time.Second
 
-const catchUpName = "catch-up"
+const (
+	catchUpName          = "catch-up"
+	forwardedRenewalName = "renew-follower"
+)
 
 type request struct {
 	name, title string
@@ -42,7 +45,7 @@ var requests = []request{
 	{"read-leader", "Linearizable read on the leader", load(reads, onLeader)},
 	{"read-follower", "Linearizable read on a follower", load(reads, onFollower)},
 	{"renew-leader", "Lease renewal on the leader", load(renewals, onLeader)},
-	{"renew-follower", "Lease renewal on a follower", load(renewals, onFollower)},
+	{forwardedRenewalName, "Lease renewal on a follower", load(renewals, onFollower)},
 	{"put-leader", "Put on the leader", load(puts, onLeader)},
 	{"put-follower", "Put on a follower", load(puts, onFollower)},
 	{"watch", "From a put on the leader to its event on a follower", load(events, onFollower)},

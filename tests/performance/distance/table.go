@@ -21,6 +21,10 @@ const (
 	catchUpMargin = time.Second
 )
 
+// batchWait is the median time for which a follower's renewal waits for the next batch, which begins
+// 2 ms after an open one. etcd forwards each renewal in a request of its own.
+const batchWait = time.Millisecond
+
 type cell struct{ variant, request, server string }
 
 type table struct {
@@ -95,8 +99,11 @@ func (t table) fill(v variant, measure func([]request) map[cell]result) {
 func (t table) isSlower(v variant, r request) bool {
 	theirs, isMeasured := t.results[cell{v.name, r.name, "etcd"}]
 	limit := theirs.p50 + theirs.p50*marginPercent/100 + margin
-	if r.name == catchUpName {
+	switch r.name {
+	case catchUpName:
 		limit += catchUpMargin
+	case forwardedRenewalName:
+		limit += batchWait
 	}
 	return isMeasured && t.results[cell{v.name, r.name, "oxetcd"}].p50 > limit
 }
