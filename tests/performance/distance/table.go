@@ -21,8 +21,8 @@ const (
 	catchUpMargin = time.Second
 )
 
-// batchWait is the median time for which a follower's renewal waits for the next batch, which begins
-// 2 ms after an open one. etcd forwards each renewal in a request of its own.
+// batchWait allows for half of the 2 ms between the batches in which a follower forwards renewals.
+// etcd forwards each renewal in a request of its own.
 const batchWait = time.Millisecond
 
 type cell struct{ variant, request, server string }
