@@ -72,7 +72,7 @@ greets() {
   eventually etcdctl endpoint health
   same "$(bash "$client")" "$(awk '/^```/ { inside = /text/; next } inside' "$SOURCE/README.md")"
   value_is greeting hello
-  run test -d default.etcd/member/snap/oxetcd
+  run test -f default.etcd/member/snap/db
   kill -INT -- "-$terminal"
   wait "$terminal" || true
   ends 1 . etcdctl --command-timeout 1s endpoint health
@@ -221,7 +221,7 @@ done
 for n in 1 2 3; do
   on_host $n
   eventually cluster_version_is 3.7
-  eventually grep -aq 'This file is a placeholder' /var/lib/etcd/member/snap/db
+  eventually test ! -e /var/lib/etcd/member/snap/oxetcd
 done
 run etcdctl put written-by oxetcd-finalized
 

@@ -13,7 +13,8 @@ fn with_a_key() -> Process {
 }
 
 fn is_in_etcd_format(member: &Process) -> bool {
-    member.path("data/member/snap/db").exists() && !member.path("data/member/snap/oxetcd").exists()
+    let dir = datadir::DataDir::new(&member.path("data"), None);
+    dir.has_database() && !dir.has_backend()
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn dirs(data: &str, wal: &str) -> [String; 2] {
 }
 
 fn backend_of(member: &Process, data: &str) -> PathBuf {
-    member.path(&format!("{data}/member/snap/oxetcd/data.mdb"))
+    member.path(&format!("{data}/member/snap/db"))
 }
 
 /// Runs the member on the files of `name`, writes that key `count` times, and stops it.

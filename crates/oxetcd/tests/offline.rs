@@ -18,7 +18,7 @@ use wal::Wal;
 
 use crate::process::Process;
 
-const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
+const BACKEND: &str = "data/member/snap/db";
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
 /// Runs a tool in the member's directory, checks whether it succeeds, and returns its output.
@@ -49,7 +49,7 @@ fn hashkv_restore_and_export_include_the_writes_that_a_crash_left_in_the_wal() {
     let mut member = crashed(&[]);
     let before = fs::read(member.path(BACKEND)).unwrap();
     let hash = |path: &str| run(&member, &format!("utl hashkv {path}"), true);
-    let expected = hash("data/member/snap/oxetcd");
+    let expected = hash(BACKEND);
     assert!(expected.contains(", 4, "), "{expected}");
 
     let restore = format!("utl snapshot restore {BACKEND} --data-dir new");
@@ -150,15 +150,14 @@ fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
             ["export", "recover --yes", "rebuild", "check", "migrate --target-version 3.6"];
         refusals
             .extend(commands.map(|it| run(&member, &format!("utl {it} --data-dir data"), false)));
-        refusals.push(run(&member, "utl hashkv data/member/snap/oxetcd", false));
-        let status = run(&member, "utl snapshot status data/member/snap/db", false);
-        run(&member, "utl hashkv data/member/snap/oxetcd --rev 2", true);
+        refusals.push(run(&member, "utl hashkv data/member/snap/db", false));
+        run(&member, "utl hashkv data/member/snap/db --rev 2", true);
 
         let top = member.dir.path().canonicalize().unwrap();
         let top = top.display();
         let dirs = format!("--data-dir {top}/data.restored --wal-dir {top}/wal.restored");
         let advice = format!(
-            "etcdutl snapshot restore {top}/data/member/snap/oxetcd/data.mdb --skip-hash-check \
+            "etcdutl snapshot restore {top}/data/member/snap/db --skip-hash-check \
              --start-revision now {dirs} --name default --initial-cluster default={peer} \
              --initial-advertise-peer-urls {peer}"
         );
@@ -167,8 +166,6 @@ fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
         for refusal in refusals {
             assert!(refusal.contains(&advice), "{refusal}");
         }
-        // This command does not read the WAL, so it does not know that writes may be missing.
-        assert!(status.contains(&advice.replace(" --start-revision now", "")), "{status}");
         let report = run(&member, &advice, true);
         assert!(report.contains("only the backend was restored"), "{report}");
         assert!(report.contains("up to revision 2 "), "{report}");
@@ -208,7 +205,7 @@ fn a_restore_and_hashkv_tell_how_to_include_a_wal_that_was_moved() {
     let member = crashed(&["--wal-dir=wal"]);
     fs::rename(member.path("wal"), member.path("moved")).unwrap();
     let place = member.path("data").canonicalize().unwrap().join("member/wal");
-    let refusal = run(&member, "utl hashkv data/member/snap/oxetcd", false);
+    let refusal = run(&member, "utl hashkv data/member/snap/db", false);
     for text in [restore(&member, BACKEND, "new"), refusal] {
         assert!(text.contains(&format!("move or link it to {} ", place.display())), "{text}");
     }
@@ -229,7 +226,6 @@ fn a_restore_names_the_snapshot_that_the_backend_has_not_loaded() {
     let newest = names.flatten().filter(|name| name.ends_with(".snap")).max().unwrap();
     let pending = format!("{}.db", newest.split_once('-').unwrap().1);
     fs::rename(snap.join("db"), snap.join(&pending)).unwrap();
-    fs::create_dir(snap.join("oxetcd")).unwrap();
     fs::write(member.path(BACKEND), old).unwrap();
     let report = restore(&member, BACKEND, "new");
     assert!(report.contains(&pending) && report.contains("The gap is from"), "{report}");
@@ -286,7 +282,7 @@ fn the_memory_of_offline_commands_does_not_grow_with_the_wal() {
     member.terminate();
     for line in [
         "utl check --data-dir data",
-        "utl hashkv data/member/snap/oxetcd",
+        "utl hashkv data/member/snap/db",
         "utl recover --dry-run --data-dir data",
         "utl migrate --data-dir data --target-version 3.6",
         &format!("utl snapshot restore {BACKEND} --skip-hash-check --data-dir new"),

@@ -97,7 +97,7 @@ fn a_failed_wait_for_the_pages_of_a_commit_fails_the_commit() {
     deny_if(&mut command, &[is_call, waits], libc::EIO);
     let (dir, mut member) = start(command, &arguments, "updated storage version");
     let meta_pages = || {
-        let file = std::fs::read(dir.path().join("data/member/snap/oxetcd/data.mdb")).unwrap();
+        let file = std::fs::read(dir.path().join("data/member/snap/db")).unwrap();
         file[..8192].to_vec()
     };
     let before = meta_pages();
@@ -338,7 +338,7 @@ fn a_start_that_ends_while_it_creates_the_backend_leaves_no_corrupt_file() {
     member.check("ctl put key value", 0, "OK");
     member.terminate();
     // A replacement member also begins with a WAL and no backend.
-    std::fs::remove_dir_all(member.path("data/member/snap/oxetcd")).unwrap();
+    std::fs::remove_file(member.path("data/member/snap/db")).unwrap();
 
     let mut command = oxetcd();
     deny(&mut command, libc::SYS_pwrite64, None, libc::ENOSPC);

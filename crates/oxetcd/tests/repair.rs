@@ -311,7 +311,7 @@ fn corrupt_rows_of_the_only_survivor_cost_those_rows() {
     }
     wait_for_roster(&member);
     member.terminate();
-    let path = member.path("data/member/snap/oxetcd/data.mdb");
+    let path = member.path("data/member/snap/db");
     let bytes = fs::read(&path).unwrap();
     let file = fs::File::options().write(true).open(&path).unwrap();
     // The last pattern is the record in the revision index: version 1, no lease, and the key.
@@ -332,20 +332,14 @@ fn corrupt_rows_of_the_only_survivor_cost_those_rows() {
 }
 
 #[test]
-fn a_command_that_needs_etcds_database_names_the_export_that_writes_it() {
+fn the_offline_commands_keep_the_owner_of_the_files() {
     let mut member = Process::member(&FLAGS);
     member.wait_for("cluster version is updated");
     eventually(&member, "etcdctl put a kept", "OK");
     save(&mut member);
     check(&member, "etcdutl defrag --data-dir data", true, "");
     let restore = "etcdutl snapshot restore data/member/snap/db --skip-hash-check --data-dir new";
-    let refusal =
-        check(&member, "etcdutl snapshot status data/member/snap/db", false, "placeholder");
-    for path in ["oxetcd", "oxetcd/data.mdb"] {
-        let status = format!("etcdutl snapshot status data/member/snap/{path}");
-        check(&member, &status, false, "etcdutl export");
-    }
-    check(&member, remedy(&refusal, "export"), true, "Exported");
+    check(&member, "etcdutl export --data-dir data", true, "Exported");
     check(&member, "etcdutl migrate --data-dir data --target-version 3.6 --force", true, "");
     fs::create_dir(member.path("new")).unwrap();
     let owner = member.dir.path().metadata().unwrap();

@@ -34,7 +34,7 @@ fn a_reversible_member_holds_the_cluster_version_until_it_is_finalized() {
     member.restart_with(&["--reversible-to=3.5"]);
     member.check("ctl finalize-migration", 0, "Nothing to do");
     member.copy(&[DB, "copy.db"]);
-    member.check("utl snapshot status copy.db", 1, "placeholder");
+    member.check("utl snapshot status copy.db -w json", 0, r#""revision":2"#);
 }
 
 #[test]
@@ -161,7 +161,8 @@ fn a_restore_from_a_backup_keeps_a_migration_reversible() {
             "restored revision 2",
         );
         // Only data that etcd may have to read is written in its format.
-        assert_eq!(member.path("data/member/snap/oxetcd").exists(), release == "3.7");
+        let dir = datadir::DataDir::new(&member.path("data"), None);
+        assert_eq!(dir.has_database(), release == "3.5");
         member.restart_with(&["--reversible-to", release]);
         await_claim(&member, release, 1);
         member.check("ctl get a", 0, "kept");

@@ -9,7 +9,7 @@ use std::{
 use crate::process::{Process, poll};
 
 const SEGMENT: &str = "data/member/wal/0000000000000000-0000000000000000.wal";
-const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
+const BACKEND: &str = "data/member/snap/db";
 const LOSS: &str = "acknowledged writes may be lost";
 
 /// Returns a member that has the key `old` in its backend, and `k0` to `k5` only in its WAL. Each
@@ -53,7 +53,7 @@ fn a_start_reports_a_lost_block_and_keeps_the_records_behind_it() {
     member.kill();
     let damaged = lose_block(&member);
     member.check("utl check --data-dir data", 1, LOSS);
-    let restore = "utl snapshot restore data/member/snap/oxetcd --skip-hash-check --data-dir new";
+    let restore = "utl snapshot restore data/member/snap/db --skip-hash-check --data-dir new";
     member.check(restore, 0, LOSS);
 
     member.restart();
@@ -149,7 +149,7 @@ fn the_wal_makes_up_for_a_lost_meta_page() {
         member.check("utl check --data-dir data", 1, "etcdutl snapshot restore");
         member.check("utl check --data-dir data", 1, "Start the member");
         let restore = format!(
-            "utl snapshot restore data/member/snap/oxetcd --skip-hash-check --data-dir new{page}"
+            "utl snapshot restore data/member/snap/db --skip-hash-check --data-dir new{page}"
         );
         member.check(&restore, 0, "Restored all writes up to revision 8 ");
     }

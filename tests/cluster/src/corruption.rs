@@ -10,6 +10,19 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{cluster::Member, injection::Injection, ledger::Cause};
 
+/// Returns the backend of a data dir. It is `db`, unless that is kept for etcd.
+pub(crate) fn backend_file(data_dir: &Path) -> PathBuf {
+    let stored = data_dir.join("member/snap/oxetcd/data.mdb");
+    if stored.exists() { stored } else { data_dir.join("member/snap/db") }
+}
+
+/// Returns whether a file begins with LMDB's magic number.
+pub(crate) fn is_backend(file: &Path) -> Result<bool> {
+    let mut magic = [0; 4];
+    fs::File::open(file)?.read_exact_at(&mut magic, 16)?;
+    Ok(u32::from_le_bytes(magic) == 0xBEEF_C0DE)
+}
+
 /// Flips a bit in each copy of `marker` in the WAL or in the backend. The fault strikes if
 /// there is one.
 pub(crate) fn flip_marker(member: &Member, marker: &str, in_wal: bool) -> Result<Injection> {
@@ -17,7 +30,7 @@ pub(crate) fn flip_marker(member: &Member, marker: &str, in_wal: bool) -> Result
     let root = member.data_dir();
     let files = match in_wal {
         true => segments(&member.wal_dir().unwrap_or(root.join("member/wal")))?,
-        false => vec![root.join("member/snap/oxetcd/data.mdb")],
+        false => vec![backend_file(&root)],
     };
 
     let injection = member.injections.begin(format!("a flipped bit in {marker} of {files:?}"));

@@ -5,7 +5,7 @@
 //! A round replaces all members: first a follower, then a follower that was down until the leader
 //! had to send it a snapshot, and finally the leader. Before that last step, a member of the old
 //! release gets a snapshot from a leader of the new one. Rounds alternate between upgrading and
-//! downgrading.
+//! downgrading. A backend at `member/snap/db` is exported for a downgrade, as the manual says.
 //!
 //! A direct downgrade becomes impossible once the newer release has written data that the older one
 //! cannot read. The last steps write such data (a large value), and check that the older release
@@ -29,6 +29,7 @@ use crate::{
     binary::Binary,
     chaos::{self, nemesis::Nemesis},
     cluster::{Cluster, Options, READY_LIMIT, until},
+    corruption::is_backend,
     http,
     judgement::{Evidence, Judgement},
     load::{self, Clock, Load},
@@ -202,6 +203,10 @@ impl Run<'_> {
         if late {
             self.leave_behind().await?;
         }
+        let data_dir = self.cluster.member(slot).data_dir();
+        if binary.path == self.plan.from.path && is_backend(&data_dir.join("member/snap/db"))? {
+            tool(&self.plan.to, &["utl", "export", "--data-dir"], &data_dir)?;
+        }
         self.cluster.member(slot).install(binary);
         self.cluster.start(slot).await?;
         let took = began.elapsed();
@@ -292,7 +297,8 @@ async fn downgrade_with_newer_data(cluster: &mut Cluster, plan: &Plan) -> Result
         Err(_) => println!("  {slot}: the older release reads what the newer one wrote"),
         Ok(code) => {
             let log_tail = cluster.member(slot).log().split_off(log);
-            let reason = log_tail.lines().find(|line| line.contains(" has format "));
+            let refusals = [" has format ", "which is unchanged"];
+            let reason = log_tail.lines().find(|line| refusals.iter().any(|it| line.contains(it)));
             let reason = reason.with_context(|| format!("no reason was told:\n{log_tail}"))?;
             ensure!(code.is_some_and(|code| code != 0), "ended with {code:?}");
             println!("  {slot}: the older release refuses the store: {reason}");

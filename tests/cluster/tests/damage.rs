@@ -30,7 +30,7 @@ const WRITTEN_BYTES_MAX: usize = 4 << 20;
 
 /// Flips a bit in each copy of `value` in the backend of `data_dir`.
 fn corrupt_backend(data_dir: &Path, value: &str) -> Result<()> {
-    flip(&data_dir.join("member/snap/oxetcd/data.mdb"), value)
+    flip(&data_dir.join("member/snap/db"), value)
 }
 
 /// Flips a bit in each copy of `value` in a file.

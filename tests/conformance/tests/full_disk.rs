@@ -218,7 +218,7 @@ async fn a_defragmentation_needs_no_space_for_the_holes_in_pages() -> Result<()>
     until(defragment_with_little_space, READY_LIMIT).await?;
 
     member.log_with("finished defragmenting directory").await;
-    let copy = fs::metadata(ballast.with_file_name("member/snap/oxetcd/data.mdb"))?;
+    let copy = fs::metadata(ballast.with_file_name("member/snap/db"))?;
     assert!(copy.len() < 13_000_000, "{copy:?}");
     member.terminate().await
 }

@@ -60,7 +60,7 @@ async fn a_full_member_rejects_writes_until_space_is_freed() -> Result<()> {
 
 /// Returns the size of the backend's file.
 fn file_bytes(member: &Member) -> u64 {
-    let path = member.data_dir().join("member/snap/oxetcd/data.mdb");
+    let path = member.data_dir().join("member/snap/db");
     std::fs::metadata(path).expect("the store").len()
 }
 

@@ -121,14 +121,14 @@ roll_back() {
 finalize() {
   say "finalize the migration"
   follow 0 migrate-kubeadm Finalize
-  eventually grep -aq 'This file is a placeholder' "$WORK/node0/var/lib/etcd/member/snap/db"
+  eventually test ! -e "$WORK/node0/var/lib/etcd/member/snap/oxetcd"
   eventually prints '^etcd_cluster_version.*"3\.7.*1$' member_page 0 metrics
   eventually prints '^healthy' etcdctl 0 doctor
 
   say "the runbook's rollback now leaves the pod alone"
   cp "$WORK/node0$MANIFEST" "$WORK/manifest.yaml"
   if follow 0 migrate-kubeadm 'Roll back' 2>/dev/null; then echo "the rollback succeeded" >&2 && return 1; fi
-  prints '^This file is a placeholder' cat "$WORK/output"
+  prints 'beefc0de' cat "$WORK/output"
   cmp "$WORK/node0$MANIFEST" "$WORK/manifest.yaml"
 }
 

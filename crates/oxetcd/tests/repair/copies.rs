@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use super::*;
 
 const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
-const DATABASE: &str = "data/member/snap/db";
+const DB: &str = "data/member/snap/db";
 const CHECK: &str = "etcdutl check --data-dir data";
 const REBUILD: &str = "etcdutl rebuild --data-dir data";
 
@@ -75,15 +75,15 @@ fn a_corrupt_database_is_reported_and_replaces_no_backend() {
     let mut member = reversible();
     check(&member, REBUILD, false, "No corruption was found");
     corrupt(&member, BACKEND, "<FIRST>");
-    corrupt(&member, DATABASE, "<SECOND>");
+    corrupt(&member, DB, "<SECOND>");
     check(&member, REBUILD, false, "differs from an intact row");
     assert!(member.path(BACKEND).exists());
 
     reset(&mut member);
     check(&member, CHECK, true, "no fault found");
-    corrupt(&member, DATABASE, "<SECOND>");
+    corrupt(&member, DB, "<SECOND>");
     check(&member, CHECK, false, "differs from the backend's");
-    fs::write(member.path(DATABASE), "corrupt").unwrap();
+    fs::write(member.path(DB), "corrupt").unwrap();
     let report = check(&member, CHECK, false, "FAULT: db");
     check(&member, remedy(&report, "export"), true, "Exported");
     check(&member, CHECK, true, "no fault found");
@@ -100,7 +100,7 @@ fn a_restored_member_passes_the_check_and_is_rebuilt_from_the_restored_file() {
     member.restart();
     eventually(&member, "etcdctl put c <THIRD>", "OK");
     member.terminate();
-    corrupt(&member, BACKEND, "<FIRST>");
+    corrupt(&member, DB, "<FIRST>");
     check(&member, REBUILD, true, "matches the 2 key-values");
     member.restart();
     eventually(&member, "etcdctl get a z --print-value-only", "<FIRST>\n<SECOND>\n<THIRD>\n");
@@ -114,7 +114,7 @@ fn the_backup_is_offered_before_rows_are_dropped_and_for_a_lost_wal() {
     member.wait_for("recorded a Raft snapshot");
     eventually(&member, "etcdctl backup now", "");
     member.terminate();
-    corrupt(&member, BACKEND, "<FIRST>");
+    corrupt(&member, DB, "<FIRST>");
     let mut messages = [CHECK, REBUILD, RECOVER].map(|it| check(&member, it, false, "")).to_vec();
     for message in &messages {
         let (before, _) = message.split_once("--drop-corrupt-rows").expect(message);
@@ -169,24 +169,24 @@ fn a_database_whose_index_was_lowered_replaces_no_backend() {
     member.kill();
     ["data", "wal"].iter().for_each(|dir| fs::remove_dir_all(member.path(dir)).unwrap());
     check(&member, "etcdutl snapshot restore saved.db --data-dir data --wal-dir wal", true, "");
-    member.copy(&["saved.db", DATABASE]);
+    member.copy(&["saved.db", DB]);
     member.restart();
     member.wait_for("lowering it");
     for key in 0..8 {
         eventually(&member, &format!("etcdctl put {key} new"), "OK");
     }
     member.terminate();
-    fs::remove_file(member.path(BACKEND)).unwrap();
+    fs::remove_file(member.path(DB)).unwrap();
     check(&member, REBUILD, false, "the member was not changed");
 }
 
 /// Zeroes the backend's page with `text` in place, so the member may be running.
 fn lose_page(member: &Process, text: &str) {
-    let file = fs::read(member.path(BACKEND)).unwrap();
+    let file = fs::read(member.path(DB)).unwrap();
     let size = u32::from_le_bytes(*file[40..].first_chunk().unwrap()) as usize;
     let at = file.windows(text.len()).position(|bytes| bytes == text.as_bytes()).unwrap();
 
-    let backend = fs::File::options().write(true).open(member.path(BACKEND)).unwrap();
+    let backend = fs::File::options().write(true).open(member.path(DB)).unwrap();
     backend.write_all_at(&vec![0; size], (at - at % size) as u64).unwrap();
 }
 
@@ -323,11 +323,11 @@ fn a_corrupt_leaf_halts_compactions_and_costs_only_its_rows() {
     check(&member, "etcdutl defrag --data-dir data", true, "");
 
     // The first start after the damage already has the compaction in its WAL.
-    member.copy(&[BACKEND, "uncompacted"]);
+    member.copy(&[DB, "uncompacted"]);
     member.restart();
     eventually(&member, "etcdctl compaction 43", "compacted");
     member.terminate();
-    fs::copy(member.path("uncompacted"), member.path(BACKEND)).unwrap();
+    fs::copy(member.path("uncompacted"), member.path(DB)).unwrap();
     lose_page(&member, "<OLD-10>");
 
     for _ in 0..2 {

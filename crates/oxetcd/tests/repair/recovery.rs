@@ -149,7 +149,7 @@ fn a_voter_that_only_the_wal_has_counts_for_the_quorum() {
     eventually(&member, &add, "added");
     member.kill();
     // The crash came before the backend was committed.
-    member.copy(&["saved/data/member/snap/oxetcd", "data/member/snap"]);
+    member.copy(&["saved/data/member/snap/db", "data/member/snap"]);
     let output = check(&member, RECOVER, true, "Recovered");
     assert!(output.contains("At risk"), "{output}");
     member.restart();
@@ -173,7 +173,7 @@ fn a_removal_that_only_one_member_has_applied_does_not_prevent_a_recovery() {
     check(&staying, &both, false, "use --force");
     check(&staying, &format!("{both} --force --from m0"), true, "Plan: m0");
 
-    removed.copy(&["saved/data/member/snap/oxetcd", "data/member/snap"]);
+    removed.copy(&["saved/data/member/snap/db", "data/member/snap"]);
     check(&removed, RECOVER, true, "Recovered: m1");
 }
 
@@ -191,7 +191,7 @@ fn a_corrupt_alarm_that_only_the_wal_has_makes_a_member_unusable() {
     let request = cluster::http::ask(&address, "POST /v3/maintenance/alarm", &[], &body);
     tokio::runtime::Runtime::new().unwrap().block_on(request).unwrap();
     member.kill();
-    member.copy(&["saved/data/member/snap/oxetcd", "data/member/snap"]);
+    member.copy(&["saved/data/member/snap/db", "data/member/snap"]);
     check(&member, RECOVER, false, "it has the CORRUPT alarm");
 }
 
@@ -365,7 +365,7 @@ fn a_running_survivor_that_finds_corrupt_rows_suggests_the_recovery_that_drops_t
     eventually(&survivor, "etcdctl put b <CORRUPT>", "OK");
     survivor.terminate();
     drop(gone);
-    let path = survivor.path("data/member/snap/oxetcd/data.mdb");
+    let path = survivor.path("data/member/snap/db");
     let mut bytes = fs::read(&path).unwrap();
     while let Some(at) = bytes.windows(9).position(|found| found == b"<CORRUPT>") {
         bytes[at] = b'?';

@@ -10,7 +10,7 @@ use rustix::thread::{UnshareFlags, unshare_unsafe};
 use super::*;
 
 const CHECK: &str = "etcdutl check --data-dir data";
-const BACKEND: &str = "data/member/snap/oxetcd";
+const BACKEND: &str = "data/member/snap/db";
 
 #[track_caller]
 fn assert_start_fails(member: &mut Process, expected: &str) {
@@ -45,7 +45,7 @@ fn a_backend_and_a_wal_from_different_times_are_refused_everywhere() {
         check(&member, &format!("{RECOVER} --force"), false, by_recover);
         check(&member, CHECK, false, by_check);
         assert_start_fails(&mut member, by_start);
-        fs::remove_dir_all(member.path(part)).unwrap();
+        rename(&member, part, &format!("old/{part}"));
         rename(&member, "current", part);
     }
     member.restart();
@@ -57,7 +57,7 @@ fn a_survivor_without_a_backend_is_recovered_from_its_wal() {
     let [mut survivor, gone] = pair(&FAST_ELECTIONS);
     drop(gone);
     survivor.terminate();
-    fs::remove_dir_all(survivor.path(BACKEND)).unwrap();
+    fs::remove_file(survivor.path(BACKEND)).unwrap();
     let refusal = check(&survivor, RECOVER, false, "its backend is missing: start oxetcd");
     assert!(!refusal.contains("intact"), "{refusal}");
     survivor.respawn(&[]);
@@ -194,7 +194,7 @@ fn a_takeover_on_a_full_disk_removes_old_backends_but_never_the_database() {
         fill_disk(&ballast);
         let before = fs::read(&db).unwrap();
         assert_start_fails(&mut member, "needs free space for a second copy");
-        assert!(fs::read(&db).unwrap() == before && !member.path(BACKEND).exists());
+        assert!(fs::read(&db).unwrap() == before && !db.with_file_name("oxetcd").exists());
         fs::remove_file(ballast).unwrap();
         member.restart();
         eventually(&member, "etcdctl get a", "kept");

@@ -6,12 +6,8 @@
 
 use std::{fmt, path::Path};
 
-use api::ids::{MemberId, Term};
-use backend::{
-    Backend,
-    engine::{DATA_NAME, DB_NAME, LostMeta, can_salvage, read_cluster_buckets},
-    schema::read_consistent,
-};
+use api::ids::MemberId;
+use backend::engine::{DB_NAME, LostMeta, can_salvage};
 use go_text::quote::shell_word;
 use object_storage::envelope::Keys;
 use repair::reports::Peer;
@@ -75,7 +71,7 @@ impl DataDir {
             ),
             None => "restore a snapshot if you have one, which loses all later writes".to_owned(),
         };
-        let is_salvageable = can_salvage(&self.store().join(DATA_NAME));
+        let is_salvageable = can_salvage(&self.backend_file());
         let restore = match self.restore_advice().filter(|_| is_salvageable) {
             Some(from_backend) => format!(
                 "restore from the backend, which can do without its corrupt meta page or list of \
@@ -92,28 +88,8 @@ impl DataDir {
         }
     }
 
-    /// Returns whether there is a backend, although `db` and the WAL are as a restore leaves them.
-    pub fn has_restore_over_backend(&self) -> bool {
-        let is_restored = || -> anyhow::Result<bool> {
-            let db = read_cluster_buckets(&self.snap().join(DB_NAME))?;
-            let (applied, _) = read_consistent(&*db.read()?)?.unwrap_or_default();
-            let log = repair::readers::log::Log::read(&vfs::os::OsFs, self.wal())?;
-            Ok(log.term == Term(1) && applied.0 > 0 && [log.first, log.last.index] == [applied; 2])
-        };
-        self.store().is_dir() && is_restored().unwrap_or(false)
-    }
-
     /// Adds the remedies to a refusal that a missing or corrupt WAL has caused.
     pub fn without_wal(&self, refusal: impl fmt::Display) -> String {
-        if self.has_restore_over_backend() {
-            return format!(
-                "{refusal}. This WAL and member/snap/db are those of a restore, but the backend is \
-                 from another run. If the restored files were copied over an old member, move {} \
-                 away and copy them again, because the old member's other files must not remain",
-                self.member().display()
-            );
-        }
-
         let Some(sources) = self.sources_without_wal() else { return refusal.to_string() };
 
         // Among several members, only a readable WAL header identifies this one.
@@ -165,7 +141,7 @@ impl DataDir {
     }
 
     fn restore_from_backend(&self, flags: &str) -> Option<String> {
-        let backend = self.has_current_backend().then(|| self.store().join(DATA_NAME));
+        let backend = self.has_current_backend().then(|| self.backend_file());
         let database = self.has_database().then(|| self.snap().join(DB_NAME));
         let file = quoted(&backend.into_iter().chain(database).find(|file| file.is_file())?);
         let words = format!("snapshot restore {file} --skip-hash-check{flags}");

@@ -5,7 +5,8 @@ use std::{fs, path::Path, sync::Arc};
 use anyhow::{Context, Result};
 use api::ids::RaftIndex;
 use backend::{
-    engine::{self, Adoption, DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
+    engine::{self, Adoption, LmdbBackend, LmdbOptions, STORE_NAME},
+    home,
     mem::MemBackend,
 };
 use repair::{
@@ -20,9 +21,8 @@ impl Held {
     /// Keeps oxetcd and etcd from opening the backend until the result is dropped. Fails if either
     /// is running.
     pub fn lock_backend(&self) -> Result<Option<Lockable>, backend::Error> {
-        let store = self.dir.store();
         let db = self.dir.snap().join(engine::DB_NAME);
-        let store = store.is_dir().then(|| engine::hold(&store)).transpose()?;
+        let store = self.dir.has_backend().then(|| engine::hold(&self.dir.store())).transpose()?;
         // etcd cannot be running on a file that is missing or cannot be opened.
         match flock(&db, false) {
             Ok(None) => Err(backend::Error::Locked(db)),
@@ -56,7 +56,7 @@ impl Held {
 
     /// Runs `work` with the path for a temporary backend.
     pub(crate) fn with_trial<T>(&self, work: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
-        let trial = with_suffix(&self.dir.store(), "trial");
+        let trial = with_suffix(&self.dir.snap().join(STORE_NAME), "trial");
         let clear = || match trial.exists() {
             true => fs::remove_dir_all(&trial).at("remove", &trial),
             false => Ok(()),
@@ -101,16 +101,15 @@ fn corrupt_page(store: &Path) -> Result<Option<String>> {
 pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
     let (mut report, log) = MemberReport::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
-    let store = snap.join(STORE_NAME);
     let first = log.as_ref().map_or(0, |log| log.first.0);
     let is_wal_intact = report.fault.is_none();
 
-    if store.join(DATA_NAME).exists() {
-        match open_store(&store)? {
+    if home::has_backend(&OsFs, snap) {
+        match open_store(&home::dir(&OsFs, snap))? {
             Ok(backend) => report.read_backend(Arc::new(backend), log.as_ref()).map_err(explain)?,
             Err(fault) => report.note(fault),
         }
-    } else if Adoption::is_due(snap) || backend::placeholder::has_database(&OsFs, snap) {
+    } else if Adoption::is_due(snap) {
         report.note(Fault::Unopened);
     } else {
         // A WAL that still has its first entry rebuilds the backend.

@@ -10,6 +10,7 @@
 
 mod advice;
 mod aside;
+mod db;
 mod examine;
 mod notes;
 mod own_copy;
@@ -18,6 +19,7 @@ mod place;
 mod preflight;
 mod record;
 mod recover;
+mod restored_over;
 mod restoring;
 mod reversible;
 mod swap;

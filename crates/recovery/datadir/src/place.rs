@@ -7,10 +7,10 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use backend::engine::STORE_NAME;
+use backend::home;
 use go_text::quote::shell_word;
 use rustix::fs::{Access, AtFlags, CWD, FlockOperation};
-use vfs::os::Lockable;
+use vfs::os::{Lockable, OsFs};
 
 pub(crate) const DEFAULT_WAL: &str = "member/wal";
 
@@ -69,8 +69,22 @@ impl DataDir {
         self.root.join("member")
     }
 
-    pub(crate) fn store(&self) -> PathBuf {
-        self.snap().join(STORE_NAME)
+    /// Returns the [home] of the backend, or that of a new one.
+    pub fn store(&self) -> PathBuf {
+        home::dir(&OsFs, &self.snap())
+    }
+
+    pub fn backend_file(&self) -> PathBuf {
+        home::file(&OsFs, &self.store())
+    }
+
+    pub fn has_backend(&self) -> bool {
+        home::has_backend(&OsFs, &self.snap())
+    }
+
+    /// Returns whether `member/snap/db` is a database in etcd's format.
+    pub fn has_database(&self) -> bool {
+        home::has_database(&OsFs, &self.snap())
     }
 
     /// Returns the complete `etcdutl` command line that runs `words` on this member.
@@ -144,7 +158,7 @@ pub(crate) fn sync(path: &Path) -> Result<()> {
 
 /// Renames within one directory, durably.
 pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
-    vfs::Fs::rename(&vfs::os::OsFs, from, to).at("rename", from)?;
+    vfs::Fs::rename(&OsFs, from, to).at("rename", from)?;
     to.parent().map_or(Ok(()), sync)
 }
 

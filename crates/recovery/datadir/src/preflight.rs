@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use backend::engine::{DATA_NAME, DB_NAME, free_disk_space};
+use backend::engine::{DB_NAME, STORE_NAME, free_disk_space};
 use rustix::fs::Access;
 
 use crate::{
@@ -91,7 +91,7 @@ impl DataDir {
         let renamed = if repair.swaps() {
             vec![self.member(), self.wal().to_path_buf()]
         } else {
-            vec![self.store()]
+            vec![self.snap().join(STORE_NAME)]
         };
 
         for dir in renamed {
@@ -155,7 +155,7 @@ impl DataDir {
     }
 
     fn check_space(&self, repair: Repair, free: impl Fn(&Path) -> Option<u64>) -> Result<()> {
-        let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
+        let files = [self.backend_file(), self.snap().join(DB_NAME)];
         let backend = files.iter().find_map(|file| file.metadata().ok()).map_or(0, |f| f.len());
         let [backend, wal] = repair.bytes(backend);
         // The leftovers of an interrupted attempt are removed first, so their space counts as free.
@@ -195,9 +195,17 @@ impl DataDir {
     fn old_copies(&self) -> String {
         let is_old = |path: &PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            [".damaged", ".before-recovery", ".exported", ".adopted", ".interrupted", "member.~"]
-                .iter()
-                .any(|s| name.contains(s))
+            [
+                ".damaged",
+                ".before-recovery",
+                ".exported",
+                ".outdated",
+                ".adopted",
+                ".interrupted",
+                "member.~",
+            ]
+            .iter()
+            .any(|s| name.contains(s))
         };
         let entries =
             [self.root().to_path_buf(), self.snap()].map(fs::read_dir).into_iter().flatten();
@@ -254,7 +262,7 @@ mod tests {
         let dir = DataDir::new(&top.path().join("data"), Some(&top.path().join("wal")));
         fs::create_dir_all(dir.store()).unwrap();
         fs::create_dir(dir.root().join("member.damaged")).unwrap();
-        fs::File::create(dir.store().join(DATA_NAME)).unwrap().set_len(50_000_000).unwrap();
+        fs::File::create(dir.backend_file()).unwrap().set_len(50_000_000).unwrap();
         dir.check_space(Repair::Heal, |_| Some(229_000_000)).unwrap();
         dir.check_space(Repair::Recover, |_| Some(115_000_000)).unwrap();
         let refusal = dir.check_space(Repair::Heal, |_| Some(200_000_000)).unwrap_err().to_string();

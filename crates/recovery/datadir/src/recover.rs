@@ -102,7 +102,7 @@ impl Held {
         let store = snap.join(STORE_NAME);
         fs::create_dir(&store).at("mkdir", &store)?;
         let data = store.join(DATA_NAME);
-        copy(&self.dir.store().join(DATA_NAME), &data).at("copy the backend to", &data)?;
+        copy(&self.dir.backend_file(), &data).at("copy the backend to", &data)?;
 
         let mut old = examine(self.dir.wal(), &snap)?;
         if let Some(Fault::Rows(rows)) = old.fault.as_ref().filter(|_| !order.drop_corrupt_rows) {
@@ -148,8 +148,8 @@ impl Staged {
         roster: &Roster,
         label: &str,
     ) -> Result<String> {
-        let store = self.0.store();
-        let stopped = store.is_dir().then(|| backend::engine::hold(&store)).transpose()?;
+        let hold = || backend::engine::hold(&self.0.store());
+        let stopped = self.0.has_backend().then(hold).transpose()?;
         self.create_wal(ids)?.close()?;
         self.write(roster)?;
         let _stopped = renames_open_files(&self.snap()).then_some(stopped);

@@ -7,9 +7,6 @@
 
 use std::{
     fs,
-    io::{ErrorKind, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -17,17 +14,15 @@ use anyhow::Result;
 use backend::{
     Backend,
     bbolt::Mark,
-    engine::{DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, has_data, open_db},
-    image::{self, Image},
-    mem::MemBackend,
-    placeholder,
+    engine::{self, DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, STORE_NAME, open_db},
+    image,
     schema::read_consistent,
 };
 use serde::{Deserialize, Serialize};
-use vfs::os::OsFs;
 
 use crate::{
     Fence,
+    db::fill_db,
     examine::open_store,
     notes::Note,
     place::{At, DataDir, rename},
@@ -55,54 +50,15 @@ pub fn describe_mark(mark: Mark) -> String {
     }
 }
 
-/// Gives a directory an empty database, so that both programs load the snapshot that a repair has
-/// put there. Without the file, etcd 3.5 would delete that snapshot.
-pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
-    let empty = MemBackend::new();
-    let path = snap.join("tmp-empty-db");
-    // If a leftover cannot be removed, creating the file reports it.
-    let _ = fs::remove_file(&path);
-    let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
-    let mut file = file.at("create", &path)?;
-    Image::plan(&*empty.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
-    file.sync_all().at("sync", &path)?;
-    drop(file);
-    rename(&path, &snap.join(DB_NAME))
-}
-
 impl DataDir {
-    /// Sets etcd's database aside before a rebuild, if the data dir is reversible. It was written
-    /// from the data that is being replaced.
-    pub fn empty_database(&self) -> Result<()> {
-        const ASIDE: &str = "db.damaged";
-        let snap = self.snap();
-        if !self.is_reversible() {
-            return placeholder::ensure(&OsFs, &snap).at("create db in", &snap);
-        }
-        if self.has_database() && !snap.join(ASIDE).exists() {
-            self.set_database_aside(ASIDE)?;
-        }
-        write_empty_database(&snap)
-    }
-
-    /// Renames etcd's database, and puts the placeholder in its place.
-    pub fn set_database_aside(&self, name: &str) -> Result<()> {
-        placeholder::set_aside(&OsFs, &self.snap(), name).at("rename", &self.snap().join(DB_NAME))
-    }
-
-    /// Returns whether `member/snap/db` is a database, as opposed to the placeholder or nothing.
-    pub fn has_database(&self) -> bool {
-        placeholder::has_database(&OsFs, &self.snap())
-    }
-
     pub fn is_reversible(&self) -> bool {
         self.path_of::<Reversible>().exists()
     }
 
     /// Returns whether the member's data is in oxetcd's backend, as opposed to etcd's database.
     pub fn has_current_backend(&self) -> bool {
-        self.store().is_dir()
-            && !(self.is_reversible() && self.has_etcd_run(false).unwrap_or(false))
+        let has_etcd_run = || self.is_reversible() && self.has_etcd_run(false).unwrap_or(false);
+        self.has_backend() && !self.has_restored_database() && !has_etcd_run()
     }
 
     /// Compares the database with the backend. Fails if either is unreadable or the backend is in
@@ -120,9 +76,6 @@ impl DataDir {
         let Some((theirs, _)) = read_consistent(&*image::cluster_buckets(&db)?.read()?)? else {
             return Ok(false);
         };
-        if !has_data(&self.store()) {
-            return Ok(true);
-        }
         let backend = match db.is_unmodified() {
             true => Ok(LmdbBackend::open(&self.store(), LmdbOptions::default())?),
             false => open_store(&self.store())?,
@@ -145,7 +98,8 @@ impl DataDir {
     /// Works like [`DataDir::drop_outdated_database`], for a member that opens its backend next.
     pub fn drop_outdated_database_at_start(&self) -> Result<()> {
         if !self.is_reversible() && self.has_unused_backend().unwrap_or(false) {
-            return fs::remove_dir_all(self.store()).at("remove", &self.store());
+            let store = self.snap().join(STORE_NAME);
+            return fs::remove_dir_all(&store).at("remove", &store);
         }
         self.drop_outdated(true)
     }
@@ -154,7 +108,7 @@ impl DataDir {
     /// later.
     fn has_unused_backend(&self) -> Result<bool> {
         let db = image::cluster_buckets(&open_db(&self.snap().join(DB_NAME))?)?;
-        if !self.store().is_dir() || read_consistent(&*db.read()?)?.is_none() {
+        if !self.has_backend() || read_consistent(&*db.read()?)?.is_none() {
             return Ok(false);
         }
         let Ok(backend) = open_store(&self.store())? else { return Ok(false) };
@@ -163,19 +117,19 @@ impl DataDir {
     }
 
     fn drop_outdated(&self, is_start: bool) -> Result<()> {
-        if !self.is_reversible() || !self.store().is_dir() {
+        if !(self.is_reversible() && self.has_backend() && self.has_database()) {
             return Ok(());
         }
-        let aside = self.snap().join(EXPORTED_NAME);
         match self.has_etcd_run(is_start) {
-            Ok(true) => {
-                match fs::remove_dir_all(&aside) {
-                    Err(error) if error.kind() == ErrorKind::NotFound => {}
-                    removed => removed.at("remove", &aside)?,
-                }
-                rename(&self.store(), &aside)
+            Ok(true) => self.supersede(STORE_NAME, EXPORTED_NAME),
+            // A member that still runs does this at its next start.
+            Ok(false)
+                if self.path_of::<Fence>().exists() && engine::hold(&self.store()).is_ok() =>
+            {
+                let snap = self.snap();
+                rename(&snap.join(DB_NAME), &snap.join("db.fenced"))?;
+                fill_db(&snap)
             }
-            Ok(false) if self.path_of::<Fence>().exists() => self.set_database_aside("db.fenced"),
             _ => Ok(()),
         }
     }

@@ -20,11 +20,12 @@ use wal::Wal;
 
 use crate::{
     aside::next_suffix,
+    db::{fill_db, write_empty_database},
     notes::{Note, write_json},
     place::{At, DataDir, Held, flock, rename, staged, sync, with_suffix},
     preflight::Repair,
     record::inode,
-    reversible::{Reversible, write_empty_database},
+    reversible::Reversible,
 };
 
 /// A committed swap. It names no paths, because a container sees different ones than its host.
@@ -214,7 +215,7 @@ impl Staged {
                 write_empty_database(&self.snap())?;
             }
         }
-        backend::placeholder::ensure(&OsFs, &self.snap()).at("create db in", &self.snap())?;
+        fill_db(&self.snap())?;
 
         // The journal commits the swap, so everything staged must be durable before it.
         let dirs = self.0.directories();

@@ -9,7 +9,7 @@
 //! 1. Write the backend as etcd's database, under a temporary name.
 //! 2. Write a `.snap` file and record it in the WAL. etcd then skips the earlier entries, some of
 //!    which it may not support, such as a higher cluster version.
-//! 3. Rename the database to `db`. etcd can start from this point.
+//! 3. Move the backend to `oxetcd`, and rename the database to `db`. etcd can start from here on.
 //! 4. Rename the backend to `oxetcd.exported`. oxetcd then imports `db` at its next start.
 //!
 //! In a reversible data dir, step 3 comes before step 2, because etcd can start at any time.
@@ -40,7 +40,7 @@ use api::{
 };
 use backend::{
     Backend,
-    engine::{DB_NAME, STORE_NAME},
+    home::{self, DB_NAME, STORE_NAME},
 };
 use membership::Version;
 use repair::readers::{
@@ -106,7 +106,7 @@ pub fn export(
     let (mut wal, _) = locked.open()?;
 
     let [store, aside] = [STORE_NAME, EXPORTED_NAME].map(|name| files.snap_dir.join(name));
-    let has_backend = fs.exists(&store).map_err(failed("stat", &store))?;
+    let has_backend = home::has_backend(fs, &files.snap_dir);
     let tail = match has_backend {
         // The file is then a complete snapshot, and etcd does not apply these entries by its own
         // rules.
@@ -138,7 +138,7 @@ pub fn export(
 
     // etcd can start from a reversible data dir at any time, so its file must not fall behind the
     // record.
-    let is_reversible = has_backend && backend::placeholder::has_database(fs, &files.snap_dir);
+    let is_reversible = has_backend && home::has_database(fs, &files.snap_dir);
     if is_reversible {
         rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
     }
@@ -146,7 +146,7 @@ pub fn export(
     wal.save(Some(&plan.hard_state), &[])?;
     wal.save_snapshot(&plan.cut)?;
     if !is_reversible {
-        rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
+        install_database(files, backend.as_deref())?;
     }
 
     if let Some(backend) = backend {
@@ -158,6 +158,21 @@ pub fn export(
         fs.sync_dir(&files.snap_dir).map_err(failed("sync", &files.snap_dir))?;
     }
     Ok(Exported { release: plan.release, tail, bytes, removed_segment })
+}
+
+/// Renames the finished database to `db`. If the backend is there, it makes way.
+fn install_database(files: &Files, backend: Option<&dyn Backend>) -> Result<(), Error> {
+    let Files { fs, snap_dir, .. } = files;
+    let moved = home::move_to_store(&**fs, snap_dir, backend);
+    let installed = moved
+        .map_err(failed("move the backend in", snap_dir))
+        .and_then(|()| rename(&**fs, snap_dir, UNFINISHED_DB, DB_NAME));
+
+    // Start scripts would take a directory without `db` for empty.
+    if installed.is_err() && home::content(&**fs, snap_dir) == home::Content::Missing {
+        let _repeated_at_the_next_start = home::move_to_db(&**fs, snap_dir, backend);
+    }
+    installed
 }
 
 /// Writes a `.snap` file atomically, because the WAL may refer to an existing file of that name.

@@ -9,9 +9,10 @@
 //! Invariants:
 //! - While `db` is a database, it contains the newest snapshot record, or a database from the
 //!   leader does. etcd installs that database itself, so it is kept until `db` has been renewed.
-//! - Before a record can get ahead of `db`, the placeholder replaces the file durably. etcd then
+//! - Before a record can get ahead of `db`, the backend replaces the file durably. etcd then
 //!   refuses to start, instead of starting without some writes.
 //! - While the backend is corrupt, `db` and the WAL stay, because they may be the only intact copy.
+//! - A database that somebody else has put at `db` is never replaced, because it may be a restore.
 
 mod activity;
 mod found;
@@ -23,6 +24,7 @@ mod verification;
 
 use std::{
     io::{self, ErrorKind},
+    path::Path,
     sync::Arc,
 };
 
@@ -33,16 +35,21 @@ use api::{
     walpb,
 };
 use backend::{
-    Backend, ReadTx, bbolt::Mark, engine::DB_NAME, image::Image, placeholder, schema::meta,
+    Backend, ReadTx,
+    bbolt::Mark,
+    home::{self, Content, DB_NAME},
+    image::Image,
+    schema::meta,
 };
 use member_core::{snapshots::Recording, transfer};
 use membership::Membership;
 use repair::readers::log::newest_snapshot;
-use vfs::{File, OpenMode};
+use vfs::{File, Fs, OpenMode};
 use wal::{Keep, LogOutline, Wal};
 
 use crate::{
-    Error, Files, OLDEST, UNFINISHED_DB, database, error::failed, plan, rename, write_snap,
+    Error, Files, OLDEST, UNFINISHED_DB, database, error::failed, install_database, plan,
+    write_snap,
 };
 use segments::Segments;
 use verification::Verification;
@@ -64,6 +71,7 @@ const DISK_FULL: &str = "the disk has too little free space for etcd's database"
 const HAS_V2: &str = "the v2 API has data, which etcd 3.6 and later do not support";
 const NOT_WRITTEN: &str = "etcd's database has not been written yet";
 const CHANGED: &str = "etcd's database is corrupt or unreadable, or another program has changed it";
+const FOREIGN: &str = "another database has replaced it, which the next start will use";
 const CORRUPT: &str = "the backend is corrupt";
 const TOO_LARGE: &str = "the backend is too large to be copied during a shutdown";
 
@@ -107,6 +115,8 @@ pub struct Mirror {
     files: Files,
     pub status: Status,
     head: Option<Head>,
+    /// The last entry in the file that has this head, if it belongs to the WAL.
+    index: Option<RaftIndex>,
     verification: Verification,
     segments: Segments,
     /// Whether snapshot records are being withheld.
@@ -137,6 +147,7 @@ impl Mirror {
             None => activity.totals(),
         };
 
+        let index = found.as_ref().map(|it| it.database.index);
         let mut status = Status {
             limits,
             activity,
@@ -157,6 +168,7 @@ impl Mirror {
             files,
             status,
             head,
+            index,
             verification: Verification::default(),
             segments,
             is_holding: true,
@@ -167,13 +179,16 @@ impl Mirror {
 
     /// Gives a member that has applied nothing an empty database. Without one, etcd 3.5 would
     /// delete the first snapshot that the leader sends.
-    pub fn create_empty(&mut self, view: &dyn ReadTx, unix_ms: u64) -> Result<(), Error> {
+    pub fn create_empty(&mut self, backend: &dyn Backend, unix_ms: u64) -> Result<(), Error> {
         if self.status.database.is_err() {
             let Files { fs, snap_dir, .. } = &self.files;
             let mark = Mark { unix_ms };
+            let view = backend.read()?;
             let bytes =
-                database::write_marked(&**fs, snap_dir, view, &[], mark, &mut |_, _| Ok(()))?;
-            self.install(Database { index: RaftIndex(0), bytes, release: OLDEST }, unix_ms)?;
+                database::write_marked(&**fs, snap_dir, &*view, &[], mark, &mut |_, _| Ok(()))?;
+            drop(view);
+            let database = Database { index: RaftIndex(0), bytes, release: OLDEST };
+            self.install(database, backend, unix_ms)?;
         }
         Ok(())
     }
@@ -201,6 +216,18 @@ impl Mirror {
         }
     }
 
+    /// Returns whether `db` has the data of another history, or is being overwritten with it. An
+    /// etcd that is started by mistake commits to the file too, but applies no entry.
+    fn is_foreign(&self) -> bool {
+        let Files { fs, snap_dir, .. } = &self.files;
+        let Ok((_, start)) = head_of(&self.files, DB_NAME) else { return false };
+        match home::content(&**fs, snap_dir) {
+            Content::Backend => home::has_stored(&**fs, snap_dir),
+            _ if self.head.as_ref().is_some_and(|(_, known)| *known == start) => false,
+            _ => found::is_other_than(&self.files, self.index),
+        }
+    }
+
     /// Renews or removes the file, if that is due. A renewal blocks until it has finished.
     pub fn step(
         &mut self,
@@ -208,6 +235,12 @@ impl Mirror {
         backend: &dyn Backend,
         member: &mut dyn Member,
     ) -> Option<Step> {
+        if self.status.database.is_err() && self.is_foreign() {
+            let is_known = self.status.failure.replace(FOREIGN.to_owned()) == Some(FOREIGN.into());
+            let path = self.files.snap_dir.join(DB_NAME);
+            return (!is_known)
+                .then(|| Step::Failed(failed("renew", &path)(io::Error::other(FOREIGN))));
+        }
         if let Some(segment) = self.segments.step(&self.files, &mut self.status, facts) {
             return Some(Step::SegmentRemoved(segment));
         }
@@ -264,7 +297,7 @@ impl Mirror {
 
     /// Returns whether the file may have data that the backend has lost.
     pub fn is_fallback(&mut self, facts: Facts, backend: &dyn Backend) -> bool {
-        if !self.is_holding || !placeholder::has_database(&*self.files.fs, &self.files.snap_dir) {
+        if !self.is_holding || !home::has_database(&*self.files.fs, &self.files.snap_dir) {
             return false;
         }
         let is_known = facts.is_corrupt || self.is_unreadable && facts.now_ms < self.retry_at_ms;
@@ -335,7 +368,8 @@ impl Mirror {
         let activity = self.status.activity.clone();
         let seen = activity.totals();
         member.flush();
-        let view = &*backend.read()?;
+        let transaction = backend.read()?;
+        let view = &*transaction;
 
         let members = Membership::load(view, ClusterId(0), usize::MAX)?;
         let release = plan::release_of(&members);
@@ -353,6 +387,7 @@ impl Mirror {
                 check_space(total)?;
                 member.pace(view, bytes, total)
             })?;
+        drop(transaction);
         self.is_unreadable = false;
 
         // The older release exits when it replays a higher cluster version.
@@ -361,9 +396,10 @@ impl Mirror {
         let released = member
             .release_database()
             .and_then(|()| refuse_if(is_closing && self.is_changed(facts), CHANGED))
+            .and_then(|()| refuse_if(self.is_foreign(), FOREIGN))
             .map_err(refused);
         released
-            .and_then(|()| self.install(Database { index, bytes, release }, facts.unix_ms))
+            .and_then(|()| self.install(Database { index, bytes, release }, backend, facts.unix_ms))
             .inspect_err(|_| drop(fs.remove(&snap_dir.join(UNFINISHED_DB))))?;
         member.remove_received(index);
         self.status.seen = seen;
@@ -379,18 +415,24 @@ impl Mirror {
     }
 
     /// Puts the finished file in place.
-    fn install(&mut self, database: Database, unix_ms: u64) -> Result<(), Error> {
+    fn install(
+        &mut self,
+        database: Database,
+        backend: &dyn Backend,
+        unix_ms: u64,
+    ) -> Result<(), Error> {
         let head = head_of(&self.files, UNFINISHED_DB)?;
-        rename(&*self.files.fs, &self.files.snap_dir, UNFINISHED_DB, DB_NAME)?;
+        install_database(&self.files, Some(backend))?;
         self.verification = Verification::default();
         let status = &mut self.status;
         self.head = Some(head);
+        self.index = Some(database.index);
         status.database = Ok(database);
         [status.written_ms, status.had_writes_ms, status.had_logins_ms] = [unix_ms; 3];
         Ok(())
     }
 
-    /// Replaces the file with the placeholder, and lets the member record its own snapshots.
+    /// Replaces the file with the backend, and lets the member record its own snapshots.
     pub fn remove(
         &mut self,
         obstacle: String,
@@ -402,14 +444,30 @@ impl Mirror {
             return Ok(());
         }
         let Files { fs, snap_dir, .. } = &self.files;
-        let replaced =
-            member.release_database().and_then(|()| placeholder::replace(&**fs, snap_dir));
+        let replaced = refuse_if(self.is_foreign(), FOREIGN)
+            .and_then(|()| member.release_database())
+            .and_then(|()| replace_with_backend(&**fs, snap_dir, backend));
         replaced.map_err(failed("remove", &snap_dir.join(DB_NAME)))?;
         self.is_holding = false;
         member.set_recording(Recording::All);
         member.remove_received(meta::read_consistent(&*backend.read()?)?.unwrap_or_default().0);
         Ok(())
     }
+}
+
+/// Durably replaces `db`. The database is gone after a success, even if the backend cannot move.
+fn replace_with_backend(fs: &dyn Fs, snap_dir: &Path, backend: &dyn Backend) -> io::Result<()> {
+    if home::move_to_db(fs, snap_dir, Some(backend)).is_ok() {
+        return Ok(());
+    }
+
+    // A disk can be too full even for the lock's empty file.
+    if home::has_database(fs, snap_dir) {
+        fs.remove(&snap_dir.join(DB_NAME))?;
+    }
+    fs.sync_dir(snap_dir)?;
+    let _repeated_at_the_next_start = home::move_to_db(fs, snap_dir, Some(backend));
+    Ok(())
 }
 
 fn head_of(files: &Files, name: &str) -> Result<Head, Error> {

@@ -37,7 +37,10 @@ impl Stopped {
         let disk = MemFs::new();
         let store = Arc::new(MemBackend::new());
         let Files { fs, snap_dir, wal_dir, wal_options } = files(disk.clone());
-        fs.create_dir_all(&snap_dir.join(STORE_NAME)).unwrap();
+        fs.create_dir_all(&snap_dir).unwrap();
+        let file = fs.open(&snap_dir.join(DB_NAME), OpenMode::CreateNew).unwrap();
+        file.write_at(&home::stand_in(), 0).and_then(|()| file.sync_all()).unwrap();
+        fs.open(&snap_dir.join("LOCK"), OpenMode::CreateNew).unwrap();
         fs.sync_dir(&snap_dir).unwrap();
         let metadata = walpb::Metadata { node_id: 1, cluster_id: 9 };
         let mut log = Wal::create(fs, &wal_dir, &metadata, wal_options).unwrap();
@@ -108,10 +111,10 @@ fn an_error_and_a_power_loss_at_any_step_leave_the_backend_or_a_complete_export(
                 let disk = member.disk.crash_clone(seed);
                 let store = Arc::new(member.store.fork());
                 let after = Stopped { disk, store };
-                if after.has(DB_NAME) {
+                if home::has_database(&after.disk, "/snap".as_ref()) {
                     after.open_as_oldest(applied);
                 }
-                if !done && after.has(STORE_NAME) {
+                if !done && home::has_backend(&after.disk, "/snap".as_ref()) {
                     after.export(ALL_TO_OLDEST).unwrap();
                 }
                 assert!(after.has(EXPORTED_NAME) && !after.has(STORE_NAME), "{operation:?} {nth}");
@@ -129,7 +132,7 @@ fn an_error_and_a_power_loss_at_any_step_leave_the_backend_or_a_complete_export(
 fn the_version_of_several_members_is_lowered_only_when_all_are_stopped() {
     let member = Stopped::new(3, &[]);
     assert!(matches!(member.export(TO_OLDEST), Err(Error::ClusterIsNewer(NEWEST))));
-    assert_eq!(member.disk.list(Path::new("/snap")).unwrap(), [STORE_NAME]);
+    assert_eq!(member.disk.list(Path::new("/snap")).unwrap(), ["LOCK", DB_NAME]);
     member.export(ALL_TO_OLDEST).unwrap();
     assert_eq!(
         member.open_as_oldest(APPLIED),
@@ -242,7 +245,7 @@ fn a_wal_from_another_history_is_refused_before_any_of_it_is_applied() {
 #[test]
 fn the_tail_of_a_database_of_etcd_stays_in_the_wal() {
     let member = Stopped::new(1, &[vec![], vec![]]);
-    member.disk.remove_dir_all(&Path::new("/snap").join(STORE_NAME)).unwrap();
+    member.disk.remove(&Path::new("/snap").join(DB_NAME)).unwrap();
     assert!(member.export(TO_OLDEST).unwrap().tail.has_committed);
     assert_eq!(member.open_as_oldest(APPLIED), [4, 5]);
 }

@@ -17,8 +17,8 @@ use backend::{
     Backend, Bucket, Error, Op,
     bbolt::{self, Db},
     engine::{DB_NAME, DbFile, EXPORTED_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
+    home,
     image::{self, Stream},
-    placeholder,
     schema::revision,
 };
 use backup::{buffers::Buffers, info::Info, names::Timeline, plan::Plan, succession::Survey};
@@ -114,12 +114,14 @@ pub(crate) fn write_snapshot(
 pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Failure> {
     let store = snap_dir.join(STORE_NAME);
     let unfinished = snap_dir.join("tmp-restored-db");
-    let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
+    let backend = LmdbBackend::open(&home::dir(&OsFs, snap_dir), LmdbOptions::default())?;
     // If a leftover cannot be removed, creating the file reports it.
     let _ = fs::remove_file(&unfinished);
     let rows: &dyn Backend = &backend;
     Copy::plan(Some(&rows), BTreeMap::new())?.write(&unfinished, Reporter::SILENT)?;
     drop(backend);
+    home::move_to_store(&OsFs, snap_dir, None)
+        .map_err(|error| file_error("move the backend in", snap_dir, &error))?;
     rename(&unfinished, snap_dir, DB_NAME)?;
     rename(&store, snap_dir, EXPORTED_NAME)
 }
@@ -198,8 +200,8 @@ fn install(
     backend.close();
     sync(store)?;
     rename(store, files.snap_dir, STORE_NAME)?;
-    placeholder::ensure(&OsFs, files.snap_dir)
-        .map_err(|error| file_error("create db in", files.snap_dir, &error))?;
+    home::move_to_db(&OsFs, files.snap_dir, None)
+        .map_err(|error| file_error("move the backend in", files.snap_dir, &error))?;
     files.complete(Some(&v2), &alarms)
 }
 
@@ -251,7 +253,7 @@ mod tests {
         };
         let imported = MemBackend::new();
         image::restore(&imported, &open_db(&usual.path().join(DB_NAME)).unwrap()).unwrap();
-        let store = LmdbBackend::open(&direct.path().join(STORE_NAME), LmdbOptions::default());
+        let store = LmdbBackend::open(direct.path(), LmdbOptions::default());
         assert_eq!(summary(&store.unwrap()), summary(&imported));
         convert_for_etcd(direct.path()).unwrap();
         let [converted, written] = [&direct, &usual].map(|it| fs::read(it.path().join(DB_NAME)));

@@ -167,7 +167,7 @@ impl Supervisor {
 
 /// Waits until the backend is unlocked, and returns whether it is.
 fn wait_unlocked(data_dir: &Path) -> bool {
-    let backend = data_dir.join("member/snap").join(backend::engine::STORE_NAME);
+    let backend = backend::home::dir(&vfs::os::OsFs, &data_dir.join("member/snap"));
     let deadline = Instant::now() + RELEASE_LIMIT;
     loop {
         match backend::engine::hold(&backend) {

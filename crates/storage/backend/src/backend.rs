@@ -1,6 +1,6 @@
 //! The interface of a storage engine: consistent reads and atomic commits.
 
-use std::{borrow::Cow, ops::ControlFlow};
+use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 
 use api::ids::Revision;
 use bytes::Bytes;
@@ -102,6 +102,17 @@ pub trait Backend: Send + Sync {
     /// Closes the files and releases their lock, so that any file system can rename their
     /// directory. Later calls may fail. It does nothing while a read transaction is open.
     fn close(&self) {}
+
+    /// Runs `rename`, which moves the backend's file to `to`, and follows it there. See
+    /// [`crate::home`]. The calling thread must not have a read transaction open.
+    fn relocate(&self, _to: &Path, rename: &dyn Fn() -> io::Result<()>) -> io::Result<()> {
+        rename()
+    }
+
+    /// Fails if somebody has replaced or deleted the backend's file.
+    fn check_in_place(&self) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Checks the engine's own records against all rows.
     fn check_invariants(&self) -> Checked {

@@ -34,23 +34,24 @@ mod limits;
 pub(crate) mod lz4;
 mod page_size;
 mod pages;
+mod place;
 mod raw;
 mod readers;
 mod seal;
 mod signals;
 mod store;
 
-pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, EXPORTED_NAME, STORE_NAME, adopt};
-pub use backend::{LmdbBackend, compact, hold};
+pub use crate::home::{DATA_NAME, DB_NAME, STORE_NAME};
+pub use adopt::{ADOPTED_NAME, Adopted, Adoption, EXPORTED_NAME, adopt};
+pub use backend::{LmdbBackend, compact};
 pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};
-pub use defragment::has_data;
 pub use free_space::free_disk_space;
+pub(crate) use layout::MAGIC;
 pub use pages::{LostMeta, can_salvage, check_pages, has_intact_outline, salvage};
+pub use place::hold;
+pub(crate) use readers::DB_TABLE_NAME;
 pub use signals::explain_signals;
-pub use store::{
-    file::{DATA_NAME, LmdbOptions},
-    readable::copy_readable,
-};
+pub use store::{file::LmdbOptions, readable::copy_readable};
 
 #[cfg(test)]
 mod tests;

@@ -408,6 +408,8 @@ mutants! {
         "a Raft snapshot is recorded after a newer one from the leader has overtaken its file";
     UnrecordedSnapshotKept = "unrecorded-snapshot-kept", "oxetcd", "member_core::wal_writer", Rollback, Rare,
         "a purge keeps a snapshot file that the WAL does not record, and deletes the recorded one";
+    BackendMoveUnsynced = "backend-move-unsynced", "oxetcd", "backend::home", Restart, Common,
+        "a power loss undoes the move of the backend to `db`, which start scripts then miss";
 }
 
 /// Whether this build can enable mutants.

@@ -78,7 +78,7 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
     } else if dir.has_database() {
         check_database(&snap_dir, start, &mut findings)?;
     } else if !has_snapshot && log.as_ref().is_none_or(|log| log.last.index > RaftIndex(0)) {
-        findings.fault(&format!("backend: {} is missing", snap_dir.join(STORE_NAME).display()));
+        findings.fault(&format!("backend: {} is missing", snap_dir.join(DB_NAME).display()));
     }
     let data_faults = findings.faults;
     if has_backend && dir.is_reversible() && dir.has_database() {
@@ -131,7 +131,7 @@ impl Start<'_> {
 }
 
 fn check_store(dir: &DataDir, start: Start, findings: &mut Findings) -> Result<(), Failure> {
-    let store_dir = dir.snap().join(STORE_NAME);
+    let store_dir = dir.store();
     // LMDB does not validate pages and could crash on a corrupt one, so they are checked first.
     if !are_pages_intact(&store_dir, findings)? {
         findings.note("backend: rows were not checked because pages are corrupt");

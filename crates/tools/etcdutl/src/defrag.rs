@@ -34,12 +34,12 @@ pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
     match open::find(data_dir).map_err(in_dir)? {
         Database::File(path) => {
             let db = open::open_db(&path, Share::Nobody, timeout).map_err(in_dir)?;
-            logged(&path, &path, || rewrite(&path, db, BTreeMap::new())).map_err(in_dir)
+            logged(&path, || rewrite(&path, db, BTreeMap::new())).map_err(in_dir)
         }
         Database::Store(path) => {
             // This fails if a member holds the lock.
-            logged(&path, &path.join("data.mdb"), || Ok(engine::compact(&path).map(drop)?))
-                .map_err(in_dir)
+            let file = backend::home::file(&OsFs, &path);
+            logged(&file, || Ok(engine::compact(&path).map(drop)?)).map_err(in_dir)
         }
     }
 }
@@ -72,11 +72,10 @@ pub(crate) fn sync_dir(dir: &Path) -> Result<(), Failure> {
     opened.sync_all().map_err(|error| io("sync", dir, &error))
 }
 
-/// Defragments the database at `path` with `work`, and logs the size of its `file` before and
-/// after.
-fn logged(path: &Path, file: &Path, work: impl FnOnce() -> Outcome) -> Outcome {
+/// Defragments the database at `path` with `work`, and logs its size before and after.
+fn logged(path: &Path, work: impl FnOnce() -> Outcome) -> Outcome {
     let began = Instant::now();
-    let metadata = || fs::metadata(file).map_err(|error| io("stat", file, &error));
+    let metadata = || fs::metadata(path).map_err(|error| io("stat", path, &error));
     let before = metadata()?.len();
     let fields = [
         ("path", Value::from(path.display().to_string())),

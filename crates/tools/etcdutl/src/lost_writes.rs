@@ -11,7 +11,7 @@ use api::{
 };
 use backend::{
     Backend, Bucket,
-    engine::{LmdbBackend, LmdbOptions, STORE_NAME},
+    engine::{LmdbBackend, LmdbOptions},
     image::key_value,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -240,7 +240,7 @@ fn shared_revision(own: &MemberReport, fence: &Fence) -> Option<i64> {
 
 /// Adds the changes after a revision that compaction has left in the backend.
 fn history(dir: &DataDir, after: i64, writes: &mut Vec<Write>) -> Result<()> {
-    let backend = LmdbBackend::open(&dir.snap().join(STORE_NAME), LmdbOptions::default())?;
+    let backend = LmdbBackend::open(&dir.store(), LmdbOptions::default())?;
     let from = after.saturating_add(1).to_be_bytes();
     let mut failure = Ok(());
     backend.read()?.scan(Bucket::Key, &from, &mut |stored, value| {
@@ -407,7 +407,7 @@ mod tests {
 
         let root = tempfile::tempdir().unwrap();
         let dir = DataDir::new(root.path(), None);
-        let store = dir.snap().join(STORE_NAME);
+        let store = dir.store();
         std::fs::create_dir_all(&store).unwrap();
         let row = |main, value: Vec<u8>| {
             let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();

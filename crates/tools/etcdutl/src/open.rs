@@ -11,6 +11,7 @@ use backend::{
     Backend,
     bbolt::{self, Db},
     engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
+    home,
     schema::read_consistent,
 };
 use datadir::{DataDir, describe_mark};
@@ -38,7 +39,7 @@ pub(crate) enum Database {
 pub(crate) fn find(data_dir: &Path) -> Result<Database, Failure> {
     let snap = data_dir.join("member/snap");
     if DataDir::new(data_dir, None).has_current_backend() {
-        return Ok(Database::Store(snap.join(STORE_NAME)));
+        return Ok(Database::Store(home::dir(&OsFs, &snap)));
     }
     let file = snap.join(DB_NAME);
     exists(&file)?;
@@ -62,7 +63,7 @@ pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
     })
 }
 
-/// Returns the backend if `path` is the older database that a reversible member keeps for etcd, the
+/// Returns the backend's home if `path` is the older database that a reversible member keeps for etcd, the
 /// placeholder, or the empty database that a failed start of etcd has left.
 pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
     let dir = DataDir::new(&data_dir_of(path)?, None);
@@ -71,8 +72,8 @@ pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
         let applied = read_cluster_buckets(path).and_then(|db| read_consistent(&*db.read()?));
         matches!(applied, Ok(None) | Err(backend::Error::Image(bbolt::Error::Placeholder)))
     };
-    (is_db && dir.has_current_backend() && (dir.is_reversible() || is_empty()))
-        .then(|| dir.snap().join(STORE_NAME))
+    let is_beside = dir.store() != dir.snap() && dir.has_current_backend();
+    (is_db && is_beside && (dir.is_reversible() || is_empty())).then(|| dir.store())
 }
 
 /// Returns whether `path` is a database in a data dir, and has applied the last entry of its WAL.
@@ -109,7 +110,7 @@ pub(crate) fn missing_wal_advice(dir: &DataDir, error: &tail::Error) -> String {
 /// database.
 fn with_advice(path: &Path, failure: Failure) -> Failure {
     let dir = data_dir_of(path).map(|root| DataDir::new(&root, None));
-    let dir = dir.filter(|dir| dir.snap().join(STORE_NAME).is_dir());
+    let dir = dir.filter(|dir| dir.has_backend());
     let Some((restore, dir)) = dir.and_then(|dir| Some((dir.restore_advice()?, dir))) else {
         return failure;
     };

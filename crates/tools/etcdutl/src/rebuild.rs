@@ -34,7 +34,6 @@ use std::{fs, path::PathBuf, sync::Arc};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::raftpb::HardState;
-use backend::engine::STORE_NAME;
 use client::endpoint::Endpoint;
 use datadir::{DataDir, Fence, Repair};
 use go_flags::progress::Step;
@@ -139,8 +138,7 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let (mut wal, _) = locked.open().map_err(corrupt)?;
     let _stopped = vfs::os::renames_open_files(&snap).then_some(stopped);
     snapshot.place(&snap)?;
-    dir.empty_database()?;
-    let aside = set_backend_aside(dir)?;
+    let aside = dir.empty_db()?;
     let old = log.hard_state;
     let vote = if snapshot.term > old.term { 0 } else { old.vote };
     let state = HardState {
@@ -195,7 +193,7 @@ fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
     })?;
 
     let _stopped = vfs::os::renames_open_files(&dir.snap()).then_some(member.stopped()?);
-    let aside = set_backend_aside(dir)?;
+    let aside = dir.set_backend_aside()?;
     copy.place()?;
 
     let compared = match equal {
@@ -220,10 +218,4 @@ fn kept(aside: Option<PathBuf>) -> String {
             path.display()
         )
     })
-}
-
-/// Renames the backend, if there is one, and returns its new path.
-fn set_backend_aside(dir: &DataDir) -> Result<Option<PathBuf>> {
-    let backend = dir.snap().join(STORE_NAME);
-    backend.is_dir().then(|| datadir::set_aside(&backend, "damaged")).transpose()
 }

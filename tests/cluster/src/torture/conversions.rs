@@ -184,7 +184,7 @@ impl Run<'_> {
     }
 
     fn backend_file(&mut self, slot: usize) -> PathBuf {
-        self.cluster.member(slot).data_dir().join("member/snap/oxetcd/data.mdb")
+        crate::corruption::backend_file(&self.cluster.member(slot).data_dir())
     }
 }
 

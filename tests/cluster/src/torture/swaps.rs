@@ -1,11 +1,7 @@
 //! Swaps: a member stops, and the other program starts on its data directory with no command in
 //! between.
 
-use std::{
-    fs::{self, File},
-    path::PathBuf,
-    time::Duration,
-};
+use std::{fs::File, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
@@ -21,6 +17,7 @@ use crate::{
     chaos::fault::Fault,
     cluster::until,
     connection::Connection,
+    corruption::is_backend,
     ledger::{Allowance, Cause, Claim, errors::Needs},
     requests::{put_op, put_request},
 };
@@ -31,8 +28,6 @@ pub(super) const FAST_POLL: Duration = Duration::from_millis(2);
 const INSTALLING: &str = "applying snapshot";
 /// The file in `member/snap` that becomes `db` at the end of a renewal.
 const RENEWAL: &str = "tmp-export-db";
-/// What `db` says while it is not a database.
-const PLACEHOLDER: &[u8] = b"This file is a placeholder";
 const MARKER: &str = "oxetcd.reversible";
 
 /// Appends an entry of this size to the Raft log that changes nothing, and so needs no place in the
@@ -210,7 +205,10 @@ impl Run<'_> {
             self.ask(intact, five).await?;
         }
         self.idle(1000..2000).await;
-        ensure!(!self.has_placeholder(slot)?, "slot {slot} has given up its intact db");
+        ensure!(
+            !is_backend(&self.snap_file(slot, "db"))?,
+            "slot {slot} has given up its intact db"
+        );
         self.check_copy(slot, intact).await?;
         self.swap(&[slot], Some("of a member with a corrupt row")).await?;
         // oxetcd keeps its backend unless etcd's database has overtaken it.
@@ -257,7 +255,8 @@ impl Run<'_> {
         slots.iter().try_for_each(|&slot| self.crash(slot))?;
         self.settle().await?;
         for slot in slots {
-            let is_final = self.has_placeholder(slot)? && !self.snap_file(slot, MARKER).exists();
+            let is_final =
+                is_backend(&self.snap_file(slot, "db"))? && !self.snap_file(slot, MARKER).exists();
             ensure!(
                 is_final,
                 "slot {slot} has etcd's database or the marker after the finalization"
@@ -391,11 +390,6 @@ impl Run<'_> {
     fn padding_bytes(&mut self, slot: usize) -> usize {
         let bytes = self.snap_file(slot, "db").metadata().map_or(0, |db| db.len() / 50);
         bytes.clamp(1 << 10, 1 << 19) as usize
-    }
-
-    fn has_placeholder(&mut self, slot: usize) -> Result<bool> {
-        let db = fs::read(self.snap_file(slot, "db")).context("read member/snap/db")?;
-        Ok(memchr::memmem::find(&db, PLACEHOLDER).is_some())
     }
 
     fn snap_file(&mut self, slot: usize, name: &str) -> PathBuf {

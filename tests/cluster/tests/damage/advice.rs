@@ -162,7 +162,7 @@ fn a_file_of_another_owner_is_not_mistaken_for_corruption() -> Result<()> {
         member.terminate().await?;
         let wal = member.wal_dir().context("no WAL directory")?;
         let segment = wal.join("0000000000000000-0000000000000000.wal");
-        let backend = member.data_dir().join("member/snap/oxetcd/data.mdb");
+        let backend = member.data_dir().join("member/snap/db");
 
         for path in [wal, segment, backend] {
             chown(&path, Some(0), Some(0))?;

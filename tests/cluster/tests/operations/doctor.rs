@@ -195,7 +195,7 @@ fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()
 /// Restarts a member with one bit changed wherever its backend contains `text`.
 async fn corrupt(cluster: &mut Cluster, slot: usize, text: &str) -> Result<()> {
     cluster.member(slot).terminate().await?;
-    let path = cluster.member(slot).data_dir().join("member/snap/oxetcd/data.mdb");
+    let path = cluster.member(slot).data_dir().join("member/snap/db");
     let mut bytes = fs::read(&path)?;
     while let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
         bytes[at] ^= 1;

@@ -2,9 +2,16 @@
 
 use api::ids::{ClusterId, RaftIndex, Term};
 use apply::Payload;
-use backend::{Backend, engine::DB_NAME, image, schema::meta};
+use backend::{
+    Backend,
+    bbolt::{self, Db},
+    home::DB_NAME,
+    image,
+    schema::meta,
+};
 use member_core::transfer::received;
 use membership::Membership;
+use vfs::OpenMode;
 use wal::LogOutline;
 
 use super::{Database, WalActivity, activity::Totals};
@@ -37,6 +44,24 @@ pub(super) fn examine(files: &Files, log: &LogOutline, recorded: RaftIndex) -> O
         marked_ms: file.mark().map(|mark| mark.unix_ms),
         is_unmodified: file.is_unmodified(),
     })
+}
+
+/// Returns whether `db` is an incomplete database, or one whose last entry is not `index`.
+pub(super) fn is_other_than(files: &Files, index: Option<RaftIndex>) -> bool {
+    let path = files.snap_dir.join(DB_NAME);
+    let is_incomplete = || {
+        let file = files.fs.open(&path, OpenMode::Read).ok()?;
+        let (bytes, start) = super::read_head(&*file).ok()?;
+        Some(
+            matches!(Db::open(start), Err(bbolt::Error::Truncated { expected, .. }) if expected > bytes),
+        )
+    };
+    let applied = || {
+        let file = received::open_unverified(&*files.fs, &path).ok()?;
+        let buckets = image::cluster_buckets(&file).ok()?;
+        Some(meta::read_consistent(&*buckets.read().ok()?).ok()?.unwrap_or_default().0)
+    };
+    applied().map_or_else(|| is_incomplete() == Some(true), |applied| Some(applied) != index)
 }
 
 impl Found {

@@ -9,7 +9,7 @@ use apply::RequestKind;
 use backend::{Bucket, Op, mem::MemBackend};
 use member_core::wal_writer::{PersistRequest, WalJob};
 use prost::Message;
-use vfs::{Fs, mem::MemFs};
+use vfs::mem::MemFs;
 
 use super::*;
 use crate::NEWEST;
@@ -73,8 +73,9 @@ impl Case {
     fn new() -> Case {
         let fs = MemFs::new();
         let backend = MemBackend::new();
+        fs.open("/db".as_ref(), OpenMode::CreateNew).unwrap().append(&home::stand_in()).unwrap();
         let mut mirror = open(&fs, &LogOutline::default(), RaftIndex(0));
-        mirror.create_empty(&*backend.read().unwrap(), 0).unwrap();
+        mirror.create_empty(&backend, 0).unwrap();
         let facts = Facts {
             applied: RaftIndex(0),
             release: OLDEST,
@@ -151,7 +152,7 @@ impl Case {
     }
 
     fn has_file(&self) -> bool {
-        placeholder::has_database(&self.fs, "/".as_ref())
+        home::has_database(&self.fs, "/".as_ref())
     }
 
     fn tamper(&self) {
@@ -180,6 +181,7 @@ fn without_space_the_old_file_stays_until_the_wal_needs_the_space() {
     assert!(matches!(case.write(1), Some(Step::Removed)));
     assert!(!case.has_file() && case.report().obstacle.contains(DISK_FULL));
     assert_eq!(case.member.0, [None]);
+    assert_eq!(home::content(&case.fs, "/".as_ref()), Content::Backend);
 
     // The space that the removal has freed is not enough to resume.
     case.facts.now_ms = 1000;
@@ -189,7 +191,21 @@ fn without_space_the_old_file_stays_until_the_wal_needs_the_space() {
     case.facts.free_bytes = 300 * MIB;
     assert!(matches!(case.write(0), Some(Step::Renewed)));
     assert_eq!(case.member.0, [None, Some(u64::MAX), Some(1920)]);
-    assert!(case.has_file() && case.can_swap());
+    assert!(case.has_file() && case.can_swap() && home::has_stored(&case.fs, "/".as_ref()));
+}
+
+#[test]
+fn a_database_of_another_history_is_never_replaced() {
+    let restored = include_bytes!("../../../../storage/backend/src/bbolt/testdata/etcd-3.5.snap");
+    for foreign in [&restored[..], &restored[..20_000], &home::stand_in()] {
+        let mut case = Case::new();
+        case.fs.open("/db".as_ref(), OpenMode::Truncate).unwrap().append(foreign).unwrap();
+        assert!(matches!(case.write(100), Some(Step::Failed(_))));
+        case.facts.is_disk_full = true;
+        assert!(!case.renews_after(600) && case.close().is_none());
+        case.mirror.remove(String::new(), &case.backend, &mut case.member).unwrap_err();
+        assert_eq!(case.fs.read("/db".as_ref()).unwrap(), foreign);
+    }
 }
 
 #[test]
@@ -380,7 +396,7 @@ fn a_shutdown_leaves_a_file_alone_on_which_etcd_has_started() {
     assert!(case.write(1).is_none());
     case.tamper();
     assert!(matches!(case.close(), Some(Step::Failed(_))));
-    assert_eq!(case.fs.list("/".as_ref()).unwrap(), [DB_NAME, "wal"]);
+    assert_eq!(case.fs.list("/".as_ref()).unwrap(), [DB_NAME, home::STORE_NAME, "wal"]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backend::engine::{STORE_NAME, free_disk_space};
+use backend::engine::free_disk_space;
 use mvcc::{CheckpointDir, CheckpointRules, CheckpointStep, Checkpointer, Origin, Threads};
 
 use crate::handle::Handle;
@@ -23,10 +23,10 @@ type RunOnThreads = fn(&(dyn Fn() + Sync));
 const OPENERS: [RunOnThreads; 8] =
     [on::<1>, on::<2>, on::<3>, on::<4>, on::<5>, on::<6>, on::<7>, on::<8>];
 
-/// Returns where checkpoints are kept. That is the backend's directory, so that they move with it.
+/// Returns where checkpoints are kept. Their seal tells whether they belong to the backend.
 pub fn dir(fs: &Arc<dyn vfs::Fs>, snap_dir: &Path, cpus: usize) -> CheckpointDir {
     let threads = Threads::new(OPENERS[cpus.clamp(1, OPENERS.len()) - 1]);
-    CheckpointDir::new(fs.clone(), snap_dir.join(STORE_NAME)).opened_on(threads)
+    CheckpointDir::new(fs.clone(), snap_dir.to_owned()).opened_on(threads)
 }
 
 /// Calls `work` on `THREADS` threads at once, or on fewer if the system refuses some.

@@ -12,7 +12,8 @@ use anyhow::{Context, Result, ensure};
 use api::{etcdserverpb::AlarmType, ids::RaftIndex};
 use backend::{
     ReadTx,
-    engine::{DB_NAME, DbFile, STORE_NAME, Share, free_disk_space},
+    engine::{DB_NAME, DbFile, Share, free_disk_space},
+    home,
 };
 use config::GoDuration;
 use export::reversible::{Facts, Member, Mirror, Step};
@@ -105,7 +106,7 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
 pub fn close(handle: &Handle) {
     let mut state = handle.store.reversible.state.lock();
     let Some(Start { mirror, .. }) = &mut *state else { return };
-    let is_exported = !handle.snap_dir.join(STORE_NAME).is_dir();
+    let is_exported = !home::has_backend(&*handle.fs, &handle.snap_dir);
     if is_exported || handle.shared().membership().is_removed(handle.member()) {
         return;
     }
@@ -270,7 +271,8 @@ impl Member for Host<'_> {
         let Some(since) = self.closing_since else {
             let dir = &self.handle.snap_dir;
             // Only a renewal has a pacer. A removal must free the space at once.
-            if self.pacer.is_some() && vfs::os::renames_open_files(dir) {
+            let is_renewal = self.pacer.is_some() && home::has_database(&*self.handle.fs, dir);
+            if is_renewal && vfs::os::renames_open_files(dir) {
                 self.released = File::options().write(true).open(dir.join(DB_NAME)).ok();
             }
             return Ok(());

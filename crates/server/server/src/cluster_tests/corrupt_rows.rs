@@ -16,7 +16,7 @@ use crate::{periodic::cluster_version::storage, services::maintenance};
 impl Rig {
     /// Flips a bit after each occurrence of `text` in the backend file.
     pub(super) fn corrupt_after(&self, number: usize, text: &[u8]) {
-        let path = self.data_dir(number).join("member/snap/oxetcd/data.mdb");
+        let path = self.data_dir(number).join("member/snap/db");
         let bytes = std::fs::read(&path).unwrap();
         let file = std::fs::File::options().write(true).open(&path).unwrap();
         let places = bytes.windows(text.len()).enumerate().filter(|(_, window)| *window == text);

@@ -12,7 +12,7 @@ use crate::periodic::corruption;
 impl Rig {
     /// Changes the first value in the backend of a stopped member.
     fn tamper(&self, number: usize) {
-        let path = self.data_dir(number).join("member/snap/oxetcd");
+        let path = self.data_dir(number).join("member/snap");
         let backend = LmdbBackend::open(&path, backend::engine::LmdbOptions::default()).unwrap();
         let mut found = None;
         backend

@@ -309,7 +309,7 @@ impl Rig {
 
     /// The backend stays locked until the last task that holds the member's handle has exited.
     async fn wait_unlocked(&self, number: usize) {
-        let store = self.data_dir(number).join("member/snap/oxetcd");
+        let store = datadir::DataDir::new(&self.data_dir(number), None).store();
         eventually("a stopped member unlocks its backend", || {
             let options = backend::engine::LmdbOptions::default();
             backend::engine::LmdbBackend::open(&store, options).is_ok()

@@ -184,7 +184,7 @@ async fn a_missing_backend_fails_the_start() {
     let snap_dir = rig.data_dir(follower).join("member/snap");
     eventually("a snapshot is recorded", || has_snapshot_file(&rig, follower)).await;
     rig.stop(follower).await;
-    std::fs::remove_dir_all(snap_dir.join("oxetcd")).unwrap();
+    std::fs::remove_file(snap_dir.join("db")).unwrap();
     let error = rig.try_start(follower, rig.settings(follower)).await.unwrap_err().to_string();
     assert!(error.starts_with("database file (") && error.contains(") of the backend is missing"));
     // The failed start must not leave a backend that looks valid.

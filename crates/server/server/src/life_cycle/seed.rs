@@ -102,8 +102,7 @@ pub(crate) fn prepare_reversible(settings: &Settings) -> Result<()> {
         return Ok(());
     }
 
-    let store = dir.snap().join(backend::engine::STORE_NAME);
-    let converted = match backend::engine::hold(&store).map(drop) {
+    let converted = match backend::engine::hold(&dir.store()).map(drop) {
         // The conversion would report this as text, for which no solution is found.
         Err(locked @ backend::Error::Locked(_)) => Err(locked.into()),
         _ => restore::direct::convert_for_etcd(&dir.snap()).map_err(anyhow::Error::msg),

@@ -3,14 +3,13 @@
 
 use std::{
     fs::{File, Metadata},
-    io::ErrorKind::NotFound,
     os::unix::fs::MetadataExt,
     path::PathBuf,
     sync::Arc,
     time::Duration,
 };
 
-use backend::engine::{DATA_NAME, has_data};
+use backend::engine::DB_NAME;
 use conditions::kinds::DATA_DELETED;
 use vfs::Fs;
 use wal::Wal;
@@ -57,9 +56,8 @@ impl Files {
 
     /// Any other error than a missing file proves nothing.
     fn missing(&self) -> Vec<String> {
-        let backend = self.store_dir.join(DATA_NAME);
-        let is_gone = std::fs::metadata(&backend).is_err_and(|error| error.kind() == NotFound);
-        let lacks_backend = is_gone && !has_data(&self.store_dir);
+        let backend = self.store_dir.join(DB_NAME);
+        let lacks_backend = !backend::home::has_backend(&*self.fs, &self.store_dir);
         let has_no_wal = Wal::exists(&*self.fs, &self.wal_dir).is_ok_and(|exists| !exists);
         let lacks_wal = has_no_wal || self.is_wal_replaced();
 
@@ -86,7 +84,7 @@ mod tests {
         let member = root.path().join("member");
         let create = || {
             std::fs::create_dir_all(member.join("wal")).unwrap();
-            for name in [DATA_NAME, "wal/0000000000000000-0000000000000000.wal"] {
+            for name in [DB_NAME, "wal/0000000000000000-0000000000000000.wal"] {
                 std::fs::write(member.join(name), "").unwrap();
             }
         };

@@ -11,7 +11,6 @@ mod sync_times;
 
 use std::time::Duration;
 
-use backend::engine::STORE_NAME;
 use member_runtime::{disk::space::defrag, handle::Handle, threads::usage_loop};
 use membership::Member;
 use tokio::task::JoinSet;
@@ -53,7 +52,7 @@ pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()
     tasks.spawn(until_stop(handle.clone(), contradictions::warn(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), survey_peers(handle.clone())));
 
-    let store_dir = handle.snap_dir.join(STORE_NAME);
+    let store_dir = handle.snap_dir.to_path_buf();
     let files = files::Files::new(settings.fs.clone(), store_dir, settings.wal_dir.clone());
     tasks.spawn(until_stop(handle.clone(), files::watch(files)));
 

@@ -10,9 +10,9 @@ const PAGE_SIZE_USUAL: u64 = 4096;
 /// The accepted page sizes. bbolt searches this range for its second meta page.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1 << 10..=1 << 24;
 
-/// The key in the root bucket that identifies a [placeholder](crate::placeholder). bbolt itself
+/// The key in the root bucket that identifies a [placeholder](crate::home::Content). bbolt itself
 /// stores only buckets there.
-pub(crate) const PLACEHOLDER_KEY: &[u8] =
+const PLACEHOLDER_KEY: &[u8] =
     b"This file is a placeholder without data: oxetcd keeps the data in member/snap/oxetcd";
 
 /// A bbolt file that is open for reading. Only the meta record is kept in memory.

@@ -9,7 +9,7 @@ pub const META_BYTES: usize = 64;
 /// The freelist's page ID if the file has no freelist, as in all files of etcd.
 pub const NO_FREELIST: u64 = u64::MAX;
 
-const MAGIC: u32 = 0xED0C_DAED;
+pub(crate) const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
 const CHECKSUM_AT: usize = 56;
 

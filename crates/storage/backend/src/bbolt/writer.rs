@@ -97,19 +97,6 @@ impl<'s> Writer<'s> {
         Ok(())
     }
 
-    /// Takes a name in the root bucket without making it a bucket. The caller keeps the order.
-    pub(crate) fn plain_key(&mut self, name: &[u8]) -> Result<(), Error> {
-        self.end_bucket()?;
-        self.root.entry(name, &[b"placeholder".as_slice()], 0, &mut self.out)
-    }
-
-    /// Adds a bucket whose only key is empty, which bbolt reads but refuses to write.
-    pub(crate) fn uncopyable_bucket(&mut self, name: &[u8]) -> Result<(), Error> {
-        self.begin(name)?;
-        let (_, tree) = self.bucket.as_mut().expect("a bucket was begun");
-        tree.entry(b"", &[b"x".as_slice()], 0, &mut self.out)
-    }
-
     pub fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let (_, tree) = self.bucket.as_mut().expect("a bucket was begun");
         check_key(key, Some(&self.last))?;

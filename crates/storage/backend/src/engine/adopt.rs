@@ -4,16 +4,16 @@
 //! 1  lock `db`, and remove any `oxetcd.adopting` that an earlier attempt left
 //! 2  import `db` into `oxetcd.adopting`; the caller checks and corrects the result
 //! 3  rename `db` to `db.adopted`          the commit point: until here, etcd can still start
-//!    and put the placeholder in its place
 //! 4  rename `oxetcd.adopting` to `oxetcd`
+//! 5  move the backend to `db`             a start does that too
 //! ```
 //!
 //! **Invariant:** `oxetcd.adopting` is never reused, and `oxetcd` never appears next to a database.
 //! So a backend cannot go stale because etcd ran after an interrupted attempt. After a crash
 //! between steps 3 and 4, the next attempt renames `db.adopted` back and starts over.
 //!
-//! A reversible migration omits step 3. The caller must then find out at every start whether etcd
-//! has run.
+//! A reversible migration omits steps 3 and 5. The caller must then find out at every start whether
+//! etcd has run.
 
 use std::{
     fs,
@@ -22,21 +22,21 @@ use std::{
 
 use crate::bbolt::Source;
 use api::ids::{RaftIndex, Term};
-use vfs::os::OsFs;
+use vfs::{Fs, os::OsFs};
 
-use crate::{Backend, Error, Op, image, placeholder, schema};
+use crate::{
+    Backend, Error, Op,
+    home::{self, DB_NAME, STORE_NAME},
+    image, schema,
+};
 
 use super::{DbFile, LmdbBackend, LmdbOptions, Share, error::io, open_db};
 
-/// The name of etcd's backend in `member/snap`.
-pub const DB_NAME: &str = "db";
 /// The name of etcd's backend after a takeover.
 pub const ADOPTED_NAME: &str = "db.adopted";
-/// The name of our backend in `member/snap`, a directory.
-pub const STORE_NAME: &str = "oxetcd";
-/// The name of that directory once etcd's database is newer, after an export or after etcd has run.
+/// The backend's home once etcd's database is newer, after an export or after etcd has run.
 pub const EXPORTED_NAME: &str = "oxetcd.exported";
-/// The name of that directory until the takeover is committed.
+/// Its home until the takeover is committed.
 const UNFINISHED_NAME: &str = "oxetcd.adopting";
 
 /// The bytes between two progress reports.
@@ -63,7 +63,8 @@ impl Adoption {
     /// Whether the next start will take over a database in `snap_dir`.
     pub fn is_due(snap_dir: &Path) -> bool {
         let has = |name| snap_dir.join(name).exists();
-        !has(STORE_NAME) && (has_database(snap_dir) || has(UNFINISHED_NAME) && has(ADOPTED_NAME))
+        !home::has_backend(&OsFs, snap_dir)
+            && (has_database(snap_dir) || has(UNFINISHED_NAME) && has(ADOPTED_NAME))
     }
 
     /// Locks `db`. Returns `None` if there is nothing to take over.
@@ -122,18 +123,14 @@ impl Adoption {
         unlock_for_rename(dir, &mut self.locks);
         fs::rename(&self.source, dir.join(DB_NAME)).map_err(io("rename", &self.source))?;
         sync(dir)?;
-        let renamed =
-            if keeps_db { Ok(()) } else { placeholder::set_aside(&OsFs, dir, ADOPTED_NAME) };
-        renamed
-            .map_err(io("rename", &dir.join(DB_NAME)))
-            .and_then(|()| rename(dir, UNFINISHED_NAME, STORE_NAME))
-            // If this fails too, the next attempt does it. The first error is the one to report.
-            .inspect_err(|_| drop(Adoption::revert(dir)))
+        // If the revert fails too, the next attempt does it. The first error is the one to report.
+        install(dir, keeps_db).inspect_err(|_| drop(Adoption::revert(dir)))
     }
 
     /// Undoes a commit. Valid only as long as the member has not run on the new backend.
     pub fn revert(snap_dir: &Path) -> Result<(), Error> {
-        if snap_dir.join(STORE_NAME).exists() {
+        home::move_to_store(&OsFs, snap_dir, None).map_err(io("move the backend in", snap_dir))?;
+        if home::has_stored(&OsFs, snap_dir) {
             rename(snap_dir, STORE_NAME, UNFINISHED_NAME)?;
         }
         if !has_database(snap_dir) {
@@ -168,8 +165,24 @@ pub fn adopt(
     Ok(Some(adopted))
 }
 
+/// Takes the steps from the commit point on.
+fn install(dir: &Path, keeps_db: bool) -> Result<(), Error> {
+    // A home without a backend has only its locks.
+    let store = dir.join(STORE_NAME);
+    if !home::has_stored(&OsFs, dir) {
+        OsFs.remove_dir_all(&store).map_err(io("remove", &store))?;
+    }
+    if keeps_db {
+        return rename(dir, UNFINISHED_NAME, STORE_NAME);
+    }
+
+    rename(dir, DB_NAME, ADOPTED_NAME)?;
+    rename(dir, UNFINISHED_NAME, STORE_NAME)?;
+    home::move_to_db(&OsFs, dir, None).map_err(io("move the backend in", dir))
+}
+
 fn has_database(snap_dir: &Path) -> bool {
-    placeholder::has_database(&OsFs, snap_dir)
+    home::has_database(&OsFs, snap_dir)
 }
 
 fn lock(path: &Path) -> Result<DbFile, Error> {

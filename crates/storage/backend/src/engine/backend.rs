@@ -1,49 +1,40 @@
 //! The LMDB implementation of [`Backend`], which owns a directory, its lock and the current file.
 
-use std::{
-    fs::{self, File},
-    path::Path,
-    sync::Arc,
-};
+use std::{fs, path::Path};
 
 use api::ids::Revision;
 use invariant::Checked;
 use parking_lot::Mutex;
-use rustix::fs::FlockOperation;
-use vfs::os::Lockable;
 
 use super::{
-    defragment::{Current, Defragmenter, remove_replaced, undo_interrupted_swap},
+    defragment::{Current, Defragmenter, closed, remove_replaced},
     error::io,
     limits::MAP_BYTES,
-    readers,
+    place::Place,
     store::{DataFile, file::LmdbOptions},
 };
 use crate::{
     Access, Backend, CopySize, CorruptRow, Defragmented, Error, Op, Provenance, ReadTx, Size,
 };
 
-/// A directory with an LMDB file, locked by this process.
+/// An LMDB file, locked by this process until it is closed.
 pub struct LmdbBackend {
     pub(super) current: Current,
-    defragmenter: Mutex<Defragmenter>,
-    /// The locks on the reader table and on the directory, until the backend is closed. They are
-    /// declared last, so that they are released after the files are closed.
-    locks: Mutex<Option<(Option<Lockable>, DirLock)>>,
+    /// `None` once the backend is closed.
+    defragmenter: Mutex<Option<Defragmenter>>,
 }
 
 impl LmdbBackend {
-    /// Opens the backend in `dir`, and creates it if necessary. Fails with [`Error::Locked`] if it
-    /// is already open.
+    /// Opens the backend whose [home](crate::home) is `dir`, and creates it if necessary. Fails
+    /// with [`Error::Locked`] if it is already open.
     pub fn open(dir: &Path, options: LmdbOptions) -> Result<LmdbBackend, Error> {
         fs::create_dir_all(dir).map_err(io("create directory", dir))?;
-        let lock = DirLock::take(dir)?;
-        let table = readers::exclude_others(dir)?.map(Lockable::new);
+        let place = Place::take(dir)?;
 
-        let defragmenter = Mutex::new(Defragmenter::new(dir, options)?);
-        let current = Current::new(DataFile::open_locked(dir, &lock, options)?);
-        remove_replaced(dir);
-        Ok(LmdbBackend { current, defragmenter, locks: Mutex::new(Some((table, lock))) })
+        let defragmenter = Mutex::new(Some(Defragmenter::new(place.clone(), options)?));
+        let current = Current::new(DataFile::open_locked(&place, options)?);
+        remove_replaced(&place.file());
+        Ok(LmdbBackend { current, defragmenter })
     }
 
     /// Returns the size of the memory map, which is less than requested if address space is
@@ -67,7 +58,7 @@ impl LmdbBackend {
     }
 
     #[cfg(test)]
-    pub(super) fn file(&self) -> Arc<DataFile> {
+    pub(super) fn file(&self) -> std::sync::Arc<DataFile> {
         self.current.file().unwrap()
     }
 }
@@ -118,48 +109,35 @@ impl Backend for LmdbBackend {
     }
 
     fn defragment(&self, bytes: usize) -> Result<Defragmented, Error> {
-        self.defragmenter.lock().step(&self.current, bytes)
+        self.defragmenter.lock().as_mut().ok_or_else(closed)?.step(&self.current, bytes)
     }
 
     fn abandon_defragmentation(&self) {
-        self.defragmenter.lock().abandon(&self.current);
+        if let Some(defragmenter) = &mut *self.defragmenter.lock() {
+            defragmenter.abandon(&self.current);
+        }
     }
 
     fn close(&self) {
-        if self.defragmenter.lock().close(&self.current) {
-            *self.locks.lock() = None;
+        self.defragmenter.lock().take_if(|it| it.close(&self.current));
+    }
+
+    fn relocate(&self, to: &Path, rename: &dyn Fn() -> std::io::Result<()>) -> std::io::Result<()> {
+        match &mut *self.defragmenter.lock() {
+            Some(it) => it.relocate(&self.current, to, rename).map_err(std::io::Error::other),
+            None => rename(),
         }
+    }
+
+    fn check_in_place(&self) -> Result<(), Error> {
+        // This keeps out the steps that give the path to another file.
+        let _no_swap = self.defragmenter.lock();
+        self.current.file()?.check_in_place()
     }
 
     fn check_invariants(&self) -> Checked {
         self.current.file()?.check_invariants()
     }
-}
-
-/// Keeps other processes from changing a directory's files. Each mapped file holds a clone.
-#[derive(Clone)]
-pub(super) struct DirLock {
-    _file: Arc<Lockable>,
-}
-
-impl DirLock {
-    pub(super) fn take(dir: &Path) -> Result<DirLock, Error> {
-        Ok(DirLock { _file: Arc::new(hold(dir)?) })
-    }
-}
-
-/// Locks the backend in `dir` without opening it. The lock is held until the returned file is
-/// dropped.
-pub fn hold(dir: &Path) -> Result<Lockable, Error> {
-    let path = dir.join("LOCK");
-    let mut open = File::options();
-    let file = open.read(true).write(true).create(true).truncate(false).open(&path);
-    let file = Lockable::new(file.map_err(io("open", &path))?);
-    if !file.flock(FlockOperation::NonBlockingLockExclusive).map_err(io("lock", &path))? {
-        return Err(Error::Locked(dir.to_owned()));
-    }
-    undo_interrupted_swap(dir)?;
-    Ok(file)
 }
 
 /// Defragments the backend in `dir`, which must not be in use.

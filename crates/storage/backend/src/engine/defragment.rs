@@ -1,19 +1,20 @@
 //! Online defragmentation, which reclaims free pages by replacing the file with a compact copy.
 //!
 //! Invariants:
-//! - `data.mdb` always contains every commit. The copy is renamed to it once it is complete and
-//!   synced, and commits wait until the rename is synced too. Leftover copies are removed at
+//! - The backend's file always contains every commit. The copy is renamed to it once it is complete
+//!   and synced, and commits wait until the rename is synced too. Leftover copies are removed at
 //!   startup.
+//! - A file that somebody has put in the backend's place is never replaced.
 //! - There are at most two files: the next copy starts only after the previous file is closed.
 //! - Freeing the old file's space can be slow and delay syncs, so steps of the defragmentation do
 //!   that in parts, after the last read transaction has ended. If another program may be copying
 //!   the file, it is only closed.
 //! - Where open files cannot be renamed, both are closed for the swap, and the old one is moved
 //!   aside first: SMB would delete it if another program had it open. If a crash then leaves no
-//!   `data.mdb`, the next process that locks the directory moves the old file back.
+//!   backend, the next process that locks the directory moves the old file back.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     mem,
     path::{Path, PathBuf},
     sync::Arc,
@@ -21,23 +22,29 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
+use vfs::{Fs, os::OsFs};
 
 use super::{
     copy::{Copy, ROW_BYTES, Row},
     error::io,
     limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX, GENERATED_ROWS_MAX},
+    place::{Locked, Place, home_of},
     store::{
         DataFile,
-        file::{DATA_NAME, LmdbOptions, TEMPORARY_PREFIX},
+        file::{LmdbOptions, TEMPORARY_PREFIX},
     },
 };
-use crate::{Backend, Defragmented, Error, Op, Provenance};
+use crate::{Backend, Defragmented, Error, Op, Provenance, home};
 
-/// The name of the old file during a swap of closed files.
-const REPLACED_NAME: &str = "data.mdb.replaced";
 /// For how many milliseconds new read transactions are held back, so that the open ones can end.
 const DRAIN_MS: usize = 50;
+/// How often a move waits for that, before it fails.
+const DRAINS_MAX: usize = 20;
 const CLOSED: &str = "the backend is closed";
+
+pub(super) fn closed() -> Error {
+    Error::Engine(CLOSED.to_owned())
+}
 
 /// The open file, or the reason why there is none.
 type Slot = Result<Arc<DataFile>, String>;
@@ -148,7 +155,7 @@ impl Current {
 }
 
 pub(super) struct Defragmenter {
-    dir: PathBuf,
+    place: Place,
     options: LmdbOptions,
     /// Numbers the copies. Each needs a unique name, because heed identifies an open file by the
     /// path that it was opened with.
@@ -171,11 +178,10 @@ enum Phase {
 
 impl Defragmenter {
     /// Removes the copies that an earlier process left.
-    pub(super) fn new(dir: &Path, options: LmdbOptions) -> Result<Defragmenter, Error> {
-        remove_copies(dir)?;
-        let dir = dir.to_owned();
+    pub(super) fn new(place: Place, options: LmdbOptions) -> Result<Defragmenter, Error> {
+        remove_copies(&place.dir())?;
         Ok(Defragmenter {
-            dir,
+            place,
             options,
             number: 0,
             retired: None,
@@ -199,6 +205,30 @@ impl Defragmenter {
         self.retired = None;
         self.freeing = None;
         current.drain().map(|mut slot| *slot = Err(CLOSED.to_owned())).is_some()
+    }
+
+    /// Implements [`Backend::relocate`]. A copy that is in progress starts over in the new home.
+    pub(super) fn relocate(
+        &mut self,
+        current: &Current,
+        to: &Path,
+        rename: &dyn Fn() -> std::io::Result<()>,
+    ) -> Result<(), Error> {
+        current.file()?.check_in_place()?;
+        if matches!(self.phase, Phase::Copying(_) | Phase::CaughtUp(_)) {
+            self.discard(current, Phase::Beginning);
+        }
+        let renames_open_files = vfs::os::renames_open_files(home_of(to));
+        let locked = Locked::take(to)?;
+        let rename = || rename().map(|()| self.place.set(locked)).map_err(io("rename to", to));
+        if renames_open_files {
+            return rename();
+        }
+
+        let _write_lock = current.write_lock()?;
+        let slot = (0..DRAINS_MAX).find_map(|_| current.drain());
+        let mut slot = slot.ok_or_else(|| Error::Engine("the backend is being read".to_owned()))?;
+        while_closed(&mut slot, self.options, rename)
     }
 
     fn try_step(&mut self, current: &Current, bytes: usize) -> Result<Defragmented, Error> {
@@ -249,8 +279,9 @@ impl Defragmenter {
     fn begin(&mut self, current: &Current) -> Result<Defragmented, Error> {
         debug_assert!(self.retired.is_none(), "there are at most two files");
         self.number += 1;
-        self.renames_open_files = vfs::os::renames_open_files(&self.dir);
+        self.renames_open_files = vfs::os::renames_open_files(&self.place.dir());
         let source = current.file()?;
+        source.check_in_place()?;
         // In the copy, the rows of an outdated page could no longer be told from current ones.
         source.check_structure()?;
         let target = source.open_successor(&self.copy_path(), self.options)?;
@@ -274,11 +305,13 @@ impl Defragmenter {
         new: Arc<DataFile>,
         broken: &mut Option<String>,
     ) -> Result<Defragmented, Error> {
-        let dir = File::open(&self.dir).map_err(io("open", &self.dir))?;
+        let home = self.place.dir();
+        let dir = File::open(&home).map_err(io("open", &home))?;
         let old = current.file()?;
-        rename(&self.copy_path(), &self.dir.join(DATA_NAME))?;
+        old.check_in_place()?;
+        rename(&self.copy_path(), &self.place.file())?;
         self.phase = Phase::Ending;
-        let synced = dir.sync_all().map_err(io("sync", &self.dir));
+        let synced = dir.sync_all().map_err(io("sync", &home));
         synced.inspect_err(|error| *broken = Some(error.to_string()))?;
         *current.changes.lock() = Changes::Ignored;
         *current.file.write() = Ok(new.clone());
@@ -301,71 +334,77 @@ impl Defragmenter {
         let old = slot.clone().map_err(Error::Engine)?;
         copy.finish(&old, &rows)?;
         *current.changes.lock() = Changes::Ignored;
-        let dir = File::open(&self.dir).map_err(io("open", &self.dir))?;
-        let reopen = old.reopener(self.options);
-        *slot = Err(CLOSED.to_owned());
+        let home = self.place.dir();
+        let dir = File::open(&home).map_err(io("open", &home))?;
+        old.check_in_place()?;
         drop((old, copy));
 
-        let [data, replaced] = [DATA_NAME, REPLACED_NAME].map(|name| self.dir.join(name));
+        let data = self.place.file();
         let mut sync = || {
-            let synced = dir.sync_all().map_err(io("sync", &self.dir));
+            let synced = dir.sync_all().map_err(io("sync", &home));
             synced.inspect_err(|error| *broken = Some(error.to_string()))
         };
-        let swapped = rename(&data, &replaced)
-            .and_then(|()| sync())
-            .and_then(|()| rename(&self.copy_path(), &data))
-            .and_then(|()| sync());
-        let reopened = undo_interrupted_swap(&self.dir).and_then(|()| reopen());
-        *slot = reopened.as_ref().cloned().map_err(Error::to_string);
+        while_closed(&mut slot, self.options, || {
+            rename(&data, &home::replaced(&data))
+                .and_then(|()| sync())
+                .and_then(|()| rename(&self.copy_path(), &data))
+                .and_then(|()| sync())
+        })?;
         drop((slot, broken));
-        swapped.and(reopened)?;
-        remove_replaced(&self.dir);
+        remove_replaced(&data);
         Ok(Defragmented::Swapped)
     }
 
     fn discard(&mut self, current: &Current, next: Phase) {
         *current.changes.lock() = Changes::Ignored;
-        let _retried_at_startup = remove_copies(&self.dir);
+        let _retried_at_startup = remove_copies(&self.place.dir());
         if let Phase::Copying(copy) | Phase::CaughtUp(copy) = mem::replace(&mut self.phase, next) {
             self.retired = Some(copy.target());
         }
     }
 
     fn copy_path(&self) -> PathBuf {
-        self.dir.join(format!("{TEMPORARY_PREFIX}{}", self.number))
+        self.place.dir().join(format!("{TEMPORARY_PREFIX}{}", self.number))
     }
 }
 
-/// Returns whether `dir` has a backend's file, even if a crash has interrupted its swap.
-pub fn has_data(dir: &Path) -> bool {
-    [DATA_NAME, REPLACED_NAME].iter().any(|name| dir.join(name).exists())
+/// Closes the drained file in `slot`, runs `work`, and opens the backend again even if that fails.
+fn while_closed(
+    slot: &mut Slot,
+    options: LmdbOptions,
+    work: impl FnOnce() -> Result<(), Error>,
+) -> Result<(), Error> {
+    let old = mem::replace(slot, Err(CLOSED.to_owned())).map_err(Error::Engine)?;
+    let reopen = old.reopener(options);
+    drop(old);
+
+    let done = work();
+    let reopened = reopen();
+    *slot = reopened.as_ref().cloned().map_err(Error::to_string);
+    done.and(reopened.map(drop))
 }
 
-/// Moves the old file back if no other has taken its place. That needs no sync, because it would be
-/// repeated after a crash.
-pub(super) fn undo_interrupted_swap(dir: &Path) -> Result<(), Error> {
-    let [data, replaced] = [DATA_NAME, REPLACED_NAME].map(|name| dir.join(name));
+/// Moves the old file back to `data` if no other has taken its place. That needs no sync, because
+/// it would be repeated after a crash.
+pub(super) fn undo_interrupted_swap(data: &Path) -> Result<(), Error> {
+    let replaced = home::replaced(data);
     let exists = |path: &Path| path.try_exists().map_err(io("stat", path));
-    if !exists(&data)? && exists(&replaced)? { rename(&replaced, &data) } else { Ok(()) }
+    if !exists(data)? && exists(&replaced)? { rename(&replaced, data) } else { Ok(()) }
 }
 
-/// Removes the old file of a swap. The name of the new one must be durable.
-pub(super) fn remove_replaced(dir: &Path) {
-    let _retried_at_startup = fs::remove_file(dir.join(REPLACED_NAME));
+/// Removes the old file of a swap. The name of the new one, `data`, must be durable.
+pub(super) fn remove_replaced(data: &Path) {
+    let _retried_at_startup = OsFs.remove(&home::replaced(data));
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), Error> {
-    fs::rename(from, to).map_err(io("rename", from))
+    OsFs.rename(from, to).map_err(io("rename", from))
 }
 
 fn remove_copies(dir: &Path) -> Result<(), Error> {
-    for entry in fs::read_dir(dir).map_err(io("list", dir))? {
-        let entry = entry.map_err(io("list", dir))?;
-        if entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX) {
-            fs::remove_file(entry.path()).map_err(io("remove", &entry.path()))?;
-        }
-    }
-    Ok(())
+    let names = OsFs.list(dir).map_err(io("list", dir))?;
+    let copies = names.iter().filter(|name| name.starts_with(TEMPORARY_PREFIX));
+    copies.map(|name| dir.join(name)).try_for_each(|it| OsFs.remove(&it).map_err(io("remove", &it)))
 }
 
 #[cfg(test)]

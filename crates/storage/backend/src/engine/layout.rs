@@ -7,7 +7,7 @@
 //! number of its first overflow page. Numbers are little-endian.
 
 /// The first field of the meta record.
-pub(super) const MAGIC: u32 = 0xBEEF_C0DE;
+pub(crate) const MAGIC: u32 = 0xBEEF_C0DE;
 /// The second field of the meta record.
 pub(super) const VERSION: u32 = 1;
 

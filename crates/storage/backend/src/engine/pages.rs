@@ -12,7 +12,7 @@ use std::{
 };
 
 use rustix::fs::Advice;
-use vfs::os::fadvise;
+use vfs::os::{OsFs, fadvise};
 
 pub use self::salvage::{LostMeta, can_salvage, salvage};
 use self::walk::Walk;
@@ -24,7 +24,7 @@ use super::{
     },
     store::ACTIVE,
 };
-use crate::{Bucket, Error};
+use crate::{Bucket, Error, home};
 
 /// The name of the tree with the engine's own records.
 const ENGINE: &str = "bucket engine";
@@ -57,7 +57,7 @@ fn fault<T>(what: impl Into<String>) -> Result<T, Fault> {
 /// Checks the backend in `dir`, which must not be open, and calls `report` with the first defect of
 /// each tree. Returns the number of pages in use.
 pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Error> {
-    let path = dir.join("data.mdb");
+    let path = home::file(&OsFs, dir);
     let file = File::open(&path).map_err(io_error("read", &path))?;
     match Pages::open(&file) {
         Ok(mut pages) => {
@@ -73,7 +73,7 @@ pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Er
 
 /// Returns whether the backend in `dir` has none of the corrupt pages that keep it from opening.
 pub fn has_intact_outline(dir: &Path) -> bool {
-    let path = dir.join("data.mdb");
+    let path = home::file(&OsFs, dir);
     File::open(&path).is_ok_and(|file| Outline::read(&file, &path).and_then(Outline::check).is_ok())
 }
 

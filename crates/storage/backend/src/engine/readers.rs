@@ -22,6 +22,8 @@ use rustix::{
 use crate::Error;
 
 const TABLE_NAME: &str = "lock.mdb";
+/// The table that LMDB's tools use for a file named `db`.
+pub(crate) const DB_TABLE_NAME: &str = "db-lock";
 /// The size of a reader's slot. The table's header adds at least two more.
 const SLOT_BYTES: usize = 64;
 
@@ -77,13 +79,15 @@ fn allocate(table: &Path, readers: u32) -> heed::Result<()> {
     Ok(file.write_all(&vec![0; (readers as usize + 2) * SLOT_BYTES])?)
 }
 
-/// Keeps LMDB's own tools out of `dir` while the result lives, because commits would not see their
-/// read transactions. They fail on a table that is in use and empty.
-pub(super) fn exclude_others(dir: &Path) -> Result<Option<File>, Error> {
+/// Keeps LMDB's own tools out of the file `data` while the result lives, because commits would not
+/// see their read transactions. They fail on a table that is in use and empty.
+pub(super) fn exclude_others(data: &Path) -> Result<Option<File>, Error> {
+    let dir = super::place::home_of(data);
+    let name = if data.ends_with(super::DB_NAME) { DB_TABLE_NAME } else { TABLE_NAME };
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false).mode(0o600);
     // A member must start even without this protection, as on a full disk.
-    let Ok(table) = options.custom_flags(libc::O_NOFOLLOW).open(dir.join(TABLE_NAME)) else {
+    let Ok(table) = options.custom_flags(libc::O_NOFOLLOW).open(dir.join(name)) else {
         return Ok(None);
     };
     match fcntl_lock(&table, FlockOperation::NonBlockingLockExclusive) {

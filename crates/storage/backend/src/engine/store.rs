@@ -27,7 +27,6 @@ mod write;
 use std::{
     cell::RefCell,
     fs::File,
-    path::PathBuf,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -38,9 +37,9 @@ use heed::{Database, Env, MdbError, RoTxn, WithoutTls, types::Bytes};
 use parking_lot::{ArcRwLockReadGuard, Mutex, RawRwLock, RwLock};
 
 use super::{
-    backend::DirLock,
     error::engine,
     lz4::Compressor,
+    place::Place,
     seal::{Seals, UnsealedUpTo},
 };
 use crate::{Bucket, Error, corruption::CorruptionLog};
@@ -92,14 +91,12 @@ pub(super) struct DataFile {
     /// `None` if compression is off.
     compressor: Option<Box<Mutex<Compressor>>>,
     corruption: Arc<CorruptionLog>,
-    /// The path of the current file. A copy has this path only after the swap.
-    data_file: PathBuf,
     /// A handle to the file, which stays valid across renames.
     data: File,
     /// The file that has replaced this one, and the value of its `freed` at that time.
     successor: OnceLock<(Arc<DataFile>, u64)>,
-    /// Declared last, so that it is released after the file is unmapped.
-    lock: DirLock,
+    /// Declared last, so that its locks are released after the file is unmapped.
+    pub(super) place: Place,
 }
 
 /// A read transaction. Fields are dropped in order, so it ends before the gate is released.

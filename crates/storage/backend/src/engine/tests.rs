@@ -270,16 +270,13 @@ fn etcds_database_is_adopted_once() {
     assert!(adopted.consistent.is_some_and(|(index, term)| index.0 > 60 && term.0 == 2));
     let mut names: Vec<_> = fs::read_dir(snap).unwrap().map(|e| e.unwrap().file_name()).collect();
     names.sort();
-    assert_eq!(names, [DB_NAME, ADOPTED_NAME, STORE_NAME]);
+    assert_eq!(names, ["LOCK", DB_NAME, ADOPTED_NAME]);
     assert_eq!(fs::read(snap.join(ADOPTED_NAME)).unwrap(), ETCD_3_5);
-    let backend = LmdbBackend::open(&snap.join(STORE_NAME), options).unwrap();
+    let backend = LmdbBackend::open(snap, options).unwrap();
     let view = backend.read().unwrap();
     assert_eq!(entries(&*view, Bucket::Key, b"").len(), 67);
     assert_eq!(entries(&*view, Bucket::Revision, b"").len(), 67);
     assert_eq!(entries(&*view, Bucket::AuthUsers, b"").len(), 1);
-
-    // A `db` that appears later does not replace the backend.
-    fs::write(snap.join(DB_NAME), ETCD_3_5).unwrap();
     assert_eq!(adopt(snap, options, &mut quiet).unwrap(), None);
 }
 

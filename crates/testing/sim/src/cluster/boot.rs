@@ -37,6 +37,7 @@ use wal::{Keep, Wal};
 use super::{
     Checked, checkpoints,
     disk::{Disk, Failing},
+    home,
     member::{Identity, Live, Output, snap_dir, wal_dir},
     reversible,
     storage::Waiters,
@@ -79,6 +80,7 @@ impl Live {
         }
 
         received::remove_temporary(&*fs, &snap_dir())?;
+        home::start(&disk.fs, tuning.is_reversible, seed)?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshots = Wal::newest_snapshots(&*fs, &wal_dir())?;
         let snapshot = snapshots.last().cloned().ok_or(wal::Error::SnapshotNotFound)?;

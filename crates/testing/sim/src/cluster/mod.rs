@@ -12,6 +12,7 @@ mod client;
 mod clocks;
 mod disk;
 mod history;
+mod home;
 mod member;
 mod older;
 mod pairs;

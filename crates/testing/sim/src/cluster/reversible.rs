@@ -43,14 +43,18 @@ pub(super) fn open(
     }
     let entries_min = tuning.snapshot_count;
     let bytes_min = tuning.raft.max_log_bytes;
-    let limits =
-        Limits { entries_min, bytes_min, quota: None, token_ttl_ms: None, retry_ms: 1_000 };
+    let limits = Limits {
+        entries_min,
+        bytes_min,
+        quota: None,
+        token_ttl_ms: None,
+        retry_ms: 1_000,
+    };
     let files = Files::new(fs, snap_dir(), wal_dir());
-    let view = backend.read()?;
-    let applied = schema::read_consistent(&*view)?.map(|(index, _)| index);
+    let applied = schema::read_consistent(&*backend.read()?)?.map(|(index, _)| index);
     let mut mirror = Mirror::open(files, log, applied.unwrap_or_default(), 0, limits)?;
     if applied.is_none() {
-        mirror.create_empty(&*view, 0)?;
+        mirror.create_empty(backend, 0)?;
     }
     Ok(Some(mirror))
 }

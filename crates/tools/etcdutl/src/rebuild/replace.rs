@@ -23,7 +23,6 @@ use api::{
     raftpb::HardState,
     walpb::Metadata,
 };
-use backend::engine::STORE_NAME;
 use datadir::{DataDir, Fence, Repair, Roster, Staged};
 use go_flags::progress::Step;
 use repair::{
@@ -73,10 +72,10 @@ struct Replacement<'a> {
     ids: Ids,
 }
 
-/// Returns whether the data dir has a snapshot that its next start loads, and no backend yet.
+/// Returns whether the data dir has a snapshot that its next start loads, and no other data yet.
 pub(crate) fn has_pending_snapshot(dir: &DataDir) -> bool {
     let is_there = |log: Log| dir.snap().join(format!("{:016x}.snap.db", log.first.0)).exists();
-    !dir.snap().join(STORE_NAME).exists() && Log::read(&OsFs, dir.wal()).is_ok_and(is_there)
+    Log::read(&OsFs, dir.wal()).is_ok_and(is_there) && !dir.has_applied()
 }
 
 fn next_step(source: &Source, new: &Peer) -> String {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
 use api::ids::{ClusterId, MemberId};
-use backend::engine::STORE_NAME;
 use datadir::{DataDir, Fence};
 use repair::{
     reports::{Fault, MemberReport, Peer},
@@ -169,7 +168,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         let read = found.examine(&member)?;
         let mark = dir.read::<Fence>()?;
         ensure!(
-            read.is_some() || dir.snap().join(STORE_NAME).is_dir(),
+            read.is_some() || dir.has_backend(),
             "etcd is running on {}: stop it, start oxetcd with the same flags, which does not \
              require quorum, and then run `{}`",
             dir.root().display(),

@@ -7,7 +7,7 @@ use std::{fs, path::Path, time::Duration};
 use api::etcdserverpb::InternalRaftRequest;
 use backend::{
     Backend, Bucket,
-    engine::{self, LmdbBackend, LmdbOptions, STORE_NAME},
+    engine::{self, LmdbBackend, LmdbOptions},
 };
 use tempfile::TempDir;
 
@@ -159,8 +159,8 @@ fn a_restored_data_dir_is_adopted() {
     };
     let adopted = engine::adopt(&snap, options, &mut |_, _| {}).unwrap().unwrap();
     assert_eq!(adopted.consistent.map(|(index, term)| (index.0, term.0)), Some((1, 1)));
-    let store = snap.join(STORE_NAME);
-    let backend = LmdbBackend::open(&store, options).unwrap();
+    let store = snap.join("db");
+    let backend = LmdbBackend::open(&snap, options).unwrap();
     let view = backend.read().unwrap();
     assert!(view.get(Bucket::Members, b"8e9e05c52164694d").unwrap().is_some());
     drop(view);
@@ -169,7 +169,7 @@ fn a_restored_data_dir_is_adopted() {
     assert_eq!(hashkv::hash(&store, 0, NOW).unwrap().hash, 3_822_889_270);
     defrag::defrag(&dir.path().join("data"), NOW).unwrap();
     assert_eq!(hashkv::hash(&store, 0, NOW).unwrap().hash, 3_822_889_270);
-    assert!(!store.join("data.mdb.tmp").exists());
+    assert!(!snap.join("data.mdb.tmp1").exists());
 }
 
 /// Returns the message of a failed restore, and checks that it left no files.
@@ -364,7 +364,7 @@ fn migration_sets_and_clears_the_version() {
             if !adopted {
                 return status(&snap.join("db"), NOW).unwrap().version;
             }
-            let store = LmdbBackend::open(&snap.join(STORE_NAME), LmdbOptions::default()).unwrap();
+            let store = LmdbBackend::open(&snap, LmdbOptions::default()).unwrap();
             let view = store.read().unwrap();
             let version = backend::schema::meta::read_storage_version(&*view).unwrap();
             version.unwrap_or_default()

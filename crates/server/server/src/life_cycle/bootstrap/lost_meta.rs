@@ -7,7 +7,7 @@
 
 use anyhow::{Result, ensure};
 use api::ids::RaftIndex;
-use backend::engine::{LostMeta, STORE_NAME};
+use backend::engine::LostMeta;
 use repair::readers::{log::Log, tail};
 use wal::Wal;
 
@@ -18,8 +18,7 @@ use crate::settings::Settings;
 /// of the start treats the backend as corrupt. It fails if the WAL has another history, because
 /// self-healing would then replace a backend that its own WAL can repair.
 pub(crate) fn repair(settings: &Settings) -> Result<()> {
-    let dir = settings.dir();
-    let store = dir.snap().join(STORE_NAME);
+    let store = settings.dir().store();
     // Opening the backend reports why it cannot be locked or written.
     let Ok(Some(lost)) = LostMeta::find(&store) else { return Ok(()) };
 

@@ -24,7 +24,7 @@ use api::ids::{ClusterId, MemberId};
 use backend::{
     Backend,
     engine::{self, LmdbBackend, LmdbOptions},
-    placeholder,
+    home,
     schema::meta,
 };
 use member_runtime::{
@@ -80,8 +80,8 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
 
     let db = snap_dir.join(engine::DB_NAME);
     // Somebody has taken a copy of that file for a backup, and must not get an empty cluster.
-    if placeholder::is_at(&OsFs, &db)
-        && !snap_dir.join(engine::STORE_NAME).exists()
+    if home::content(&OsFs, &snap_dir) == home::Content::Placeholder
+        && !settings.dir().has_backend()
         && !engine::Adoption::is_due(&snap_dir)
         && !Wal::exists(&OsFs, &settings.wal_dir).context("failed to look for the WAL")?
     {
@@ -131,36 +131,27 @@ fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error 
 pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Parts> {
     let parts = open_or_create(settings, client).await;
     let parts = parts.map_err(|error| with_last_resort(settings, error))?;
-    // A member must also start on a full disk.
-    if let Err(error) = write_placeholder(&settings.dir()) {
-        conditions::event!(
+    match settings.dir().settle(&*parts.backend) {
+        Ok(None) => {}
+        Ok(Some(path)) => conditions::event!(
+            WARN, Start,
+            "renamed-to" = %path.display(),
+            "set aside data in member/snap that the member does not use; to serve it, restore it \
+             into a new data dir"
+        ),
+        // A member must also start on a full disk.
+        Err(error) => conditions::event!(
             WARN, Start,
             error = %format!("{error:#}"),
-            "failed to write the placeholder member/snap/db; a start script may take the data dir \
-             for empty"
-        );
+            "failed to move the backend to member/snap/db; until a start succeeds in that, a copy \
+             of that file is not a backup"
+        ),
     }
     Ok(parts)
 }
 
-/// Shows start scripts that the data dir holds a member. A database that the member would never
-/// renew, such as that of an interrupted export, must not stay where backup jobs copy it.
-fn write_placeholder(dir: &datadir::DataDir) -> Result<()> {
-    const OUTDATED_NAME: &str = "db.outdated";
-    if !dir.is_reversible() && dir.has_database() {
-        dir.set_database_aside(OUTDATED_NAME)?;
-        conditions::event!(
-            WARN, Start,
-            "renamed-to" = %dir.snap().join(OUTDATED_NAME).display(),
-            "ignored member/snap/db, because the member's data is in its backend; to use that \
-             file, restore it into a new data dir"
-        );
-    }
-    Ok(placeholder::ensure(&OsFs, &dir.snap())?)
-}
-
 async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Parts> {
-    let backend = open_store(&settings.data_dir.join("member/snap"), settings)?;
+    let backend = open_store(settings)?;
     let fs = settings.fs.clone();
     let view = backend.read().context("failed to read the backend")?;
     let applied = meta::read_consistent(&*view).context("failed to read the consistent index")?;
@@ -197,9 +188,15 @@ fn store_options(settings: &Settings) -> LmdbOptions {
     LmdbOptions { compress: settings.config.store_compression(), ..LmdbOptions::default() }
 }
 
-fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> {
-    let backend = LmdbBackend::open(&snap_dir.join(engine::STORE_NAME), store_options(settings));
+fn open_store(settings: &Settings) -> Result<Arc<dyn Backend>> {
+    let home = settings.dir().store();
+    let backend = LmdbBackend::open(&home, store_options(settings));
     let backend = backend.context("failed to open the backend")?;
+    // Stored checkpoints of the index may lie beside `data.mdb`. They only shorten the start.
+    for name in ["index.0", "index.1"] {
+        let _usually_missing = fs::rename(home.join(name), settings.dir().snap().join(name));
+    }
+
     if let Some(quota) = settings.limits.quota.bytes()
         && !backend.can_map(quota)
     {

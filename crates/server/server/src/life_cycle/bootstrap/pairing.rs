@@ -45,9 +45,6 @@ pub(super) fn refusal(
         "the WAL in {wal_dir} and the backend in {} come from different histories: {conflict}",
         settings.data_dir.display()
     );
-    if settings.dir().has_restore_over_backend() {
-        return anyhow!(settings.dir().without_wal(refusal));
-    }
 
     let remedy = match restored {
         Some(own) => format!(

@@ -310,7 +310,7 @@ pub(super) fn snapshot_at(
 fn check_covered(backend: &dyn Backend, dir: &datadir::DataDir, newest: u64) -> Result<()> {
     let applied = applied(backend)?;
     if newest > applied {
-        let path = dir.snap().join("oxetcd");
+        let path = dir.backend_file();
         let remedy = dir.rebuild_advice();
         if applied == 0 {
             bail!("database file ({}) of the backend is missing; {remedy}", path.display());
@@ -318,7 +318,7 @@ fn check_covered(backend: &dyn Backend, dir: &datadir::DataDir, newest: u64) -> 
 
         let takeover = match dir.has_database() {
             true => format!(
-                ". If etcd has run on this data dir, rename the backend to {} and start again to \
+                ". If etcd has run on this data dir, rename the backend's directory to {} and start again to \
                  take over `db`. Otherwise,",
                 export::EXPORTED_NAME
             ),

@@ -85,8 +85,7 @@ pub(super) fn open(
     let release = Version::parse(&marker.release)
         .with_context(|| format!("{} is invalid", dir.path_of::<Reversible>().display()))?;
 
-    let view = backend.read()?;
-    let applied = meta::read_consistent(&*view)?.map(|(index, _)| index);
+    let applied = meta::read_consistent(&*backend.read()?)?.map(|(index, _)| index);
     let modified_ms = modified_ms(&dir.snap().join(DB_NAME));
     let limits = limits(settings);
 
@@ -94,7 +93,7 @@ pub(super) fn open(
     let mut mirror = Mirror::open(files, log, applied.unwrap_or_default(), modified_ms, limits)?;
     if applied.is_none() {
         mirror
-            .create_empty(&*view, clock::unix_ms())
+            .create_empty(backend, clock::unix_ms())
             .context("failed to create the etcd database")?;
     }
     Ok(Some(Start { dir, release, mirror }))

@@ -80,8 +80,8 @@ impl Takeover {
                 ERROR, Start,
                 %error,
                 path = %self.snap_dir.display(),
-                "failed to revert the takeover; before starting etcd, rename db.adopted to db and \
-                 remove the directory oxetcd"
+                "failed to revert the takeover; before starting etcd, rename any db.adopted to db \
+                 and remove any directory oxetcd"
             ),
         }
     }

@@ -4,10 +4,6 @@ use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use api::ids::{ClusterId, MemberId};
-use backend::{
-    Backend,
-    engine::{LmdbBackend, LmdbOptions, STORE_NAME, has_data},
-};
 use datadir::{DataDir, Failure, Fence, Held, Note, Recovered, Staged};
 use member_runtime::{peers::client::PeerClient, running::Parts};
 use membership::Member;
@@ -76,6 +72,7 @@ pub(crate) async fn prepare(
     sockets: Sockets<'_>,
 ) -> Result<bool> {
     if !settings.dir().is_in_repair() {
+        forget_earlier_member(&settings.dir())?;
         lost_meta::repair(settings)?;
     }
 
@@ -83,6 +80,13 @@ pub(crate) async fn prepare(
     let started = driver.respond_during(Box::pin(life::start(&driver)), sockets).await;
     let opening = started.map_err(|reason| driver.exit_error(reason))?;
     Ok(opening.is_corrupt)
+}
+
+fn forget_earlier_member(dir: &DataDir) -> Result<()> {
+    if dir.forget_earlier_member().context("failed to use the restored files")? {
+        tracing::info!("a restore has replaced the files of an earlier member; starting from it");
+    }
+    Ok(())
 }
 
 /// Takes the steps between opening the data and starting Raft. A copy may wait or stop here.
@@ -227,7 +231,7 @@ impl Starting for Driver<Stopped<'_>> {
             Ok(true) if dir.may_have_foreign_wal() => Files::ForeignWal,
             Ok(true) => Files::Wal,
             Ok(false) if dir.has_database() => Files::Other,
-            Ok(false) if has_applied(dir) => Files::BackendOnly,
+            Ok(false) if dir.has_applied() => Files::BackendOnly,
             Ok(false) => Files::None,
             Err(_) => Files::Other,
         }
@@ -327,16 +331,6 @@ impl Starting for Driver<Stopped<'_>> {
         // If the disk is full, the server log is the only report.
         let _ = self.local.dir.write(&Failure(error));
     }
-}
-
-/// Returns whether a backend may have data. A refused start leaves an empty one.
-fn has_applied(dir: &DataDir) -> bool {
-    let store = dir.snap().join(STORE_NAME);
-    let applied = || {
-        let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
-        backend::schema::meta::read_consistent(&*backend.read()?)
-    };
-    has_data(&store) && !matches!(applied(), Ok(None))
 }
 
 /// Refuses an order that `etcdutl` no longer waits for, because the old cluster may have continued

@@ -2,6 +2,7 @@
 //! model test in `engine/tests/model.rs` interleaves its steps with all other operations.
 
 use std::{
+    fs,
     io::Read,
     sync::atomic::{AtomicBool, Ordering},
     thread,
@@ -13,7 +14,7 @@ use super::*;
 use crate::{
     Bucket,
     engine::{
-        LmdbBackend, check_pages,
+        DATA_NAME, LmdbBackend, check_pages,
         tests::{entries, options, put},
     },
     mem::MemBackend,
@@ -146,7 +147,8 @@ fn a_copy_that_falls_too_far_behind_is_abandoned() {
     let (dir, backend) = thinned();
     drop(backend);
     let current = Current::new(DataFile::open(dir.path(), options()).unwrap());
-    let mut defragmenter = Defragmenter::new(dir.path(), options()).unwrap();
+    let place = current.file().unwrap().place.clone();
+    let mut defragmenter = Defragmenter::new(place, options()).unwrap();
     for _ in 0..2 {
         defragmenter.step(&current, STEP).unwrap();
     }
@@ -200,7 +202,8 @@ fn a_swap_of_closed_files_waits_for_readers_and_survives_a_failed_rename() {
         let (dir, backend) = thinned();
         drop(backend);
         let current = Current::new(DataFile::open(dir.path(), options()).unwrap());
-        let mut defragmenter = Defragmenter::new(dir.path(), options()).unwrap();
+        let place = current.file().unwrap().place.clone();
+        let mut defragmenter = Defragmenter::new(place, options()).unwrap();
         defragmenter.step(&current, STEP).unwrap();
         defragmenter.renames_open_files = false;
         let mut steps = std::iter::repeat_with(|| defragmenter.step(&current, 64 * STEP).ok())
@@ -216,6 +219,7 @@ fn a_swap_of_closed_files_waits_for_readers_and_survives_a_failed_rename() {
         current.commit(&[put(Bucket::Key, b"later", b"row")], None).unwrap();
         assert_eq!(names(dir.path()), ["LOCK", "data.mdb", "lock.mdb"]);
         assert!(defragmenter.close(&current));
+        drop(defragmenter);
         assert_eq!(rows(&LmdbBackend::open(dir.path(), options()).unwrap()), 1002);
     }
 }
@@ -224,16 +228,66 @@ fn a_swap_of_closed_files_waits_for_readers_and_survives_a_failed_rename() {
 fn a_crash_after_either_rename_of_closed_files_loses_nothing() {
     let (dir, backend) = thinned();
     drop(backend);
-    let [data, replaced] = [DATA_NAME, REPLACED_NAME].map(|name| dir.path().join(name));
+    let [data, replaced] = [DATA_NAME, "data.mdb.replaced"].map(|name| dir.path().join(name));
     for is_swapped in [false, true] {
         match is_swapped {
             false => fs::rename(&data, &replaced).unwrap(),
             true => fs::write(&replaced, "outdated").unwrap(),
         }
-        assert!(has_data(dir.path()));
         assert_eq!(rows(&LmdbBackend::open(dir.path(), options()).unwrap()), 1000);
         assert_eq!(names(dir.path()), ["LOCK", "data.mdb", "lock.mdb"]);
     }
+}
+
+/// Opens a backend in `oxetcd` below the returned directory, in the middle of a defragmentation.
+fn copying_in_store() -> (TempDir, LmdbBackend) {
+    let snap = tempfile::tempdir().unwrap();
+    let (old, backend) = thinned();
+    drop(backend);
+    let store = snap.path().join(home::STORE_NAME);
+    fs::rename(old.path(), &store).unwrap();
+    let backend = LmdbBackend::open(&store, options()).unwrap();
+    for _ in 0..2 {
+        backend.defragment(STEP).unwrap();
+    }
+    (snap, backend)
+}
+
+#[test]
+fn an_open_backend_takes_its_lock_and_its_defragmentation_along() {
+    let (snap, backend) = copying_in_store();
+    let snap = snap.path();
+    let is_locked = |dir: &Path| matches!(crate::engine::hold(dir), Err(Error::Locked(_)));
+
+    home::move_to_db(&OsFs, snap, Some(&backend)).unwrap();
+    backend.commit(&[put(Bucket::Key, b"moved", b"row")]).unwrap();
+    run_until(&backend, Defragmented::Swapped);
+    assert_eq!(names(snap), ["LOCK", "db", "db-lock"]);
+    assert!(is_locked(snap));
+
+    home::move_to_store(&OsFs, snap, Some(&backend)).unwrap();
+    assert_eq!(names(snap), [home::STORE_NAME]);
+    assert!(is_locked(&home::dir(&OsFs, snap)));
+    drop(backend);
+    assert_eq!(rows(&LmdbBackend::open(&home::dir(&OsFs, snap), options()).unwrap()), 1001);
+}
+
+#[test]
+fn a_file_that_has_replaced_the_backend_is_neither_overwritten_nor_moved() {
+    let (snap, backend) = copying_in_store();
+    home::move_to_db(&OsFs, snap.path(), Some(&backend)).unwrap();
+    for _ in 0..4 {
+        backend.defragment(STEP).unwrap();
+    }
+    let db = snap.path().join(home::DB_NAME);
+    fs::remove_file(&db).unwrap();
+    fs::write(&db, home::stand_in()).unwrap();
+
+    let error = (0..1000).find_map(|_| backend.defragment(STEP).err()).unwrap();
+    assert!(error.to_string().contains("another file has replaced"), "{error}");
+    home::move_to_store(&OsFs, snap.path(), Some(&backend)).unwrap_err();
+    assert_eq!(fs::read(&db).unwrap(), home::stand_in());
+    assert_eq!(rows(&backend), 1000);
 }
 
 #[test]

@@ -8,13 +8,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use vfs::os::Lockable;
+use vfs::os::{Lockable, OsFs};
 
 use super::{Fault, Pages, Walk};
 use crate::{
     Backend, Bucket, Error, Op,
     engine::{
-        DATA_NAME,
         error::io as io_error,
         hold,
         layout::{
@@ -27,6 +26,7 @@ use crate::{
             provenance,
         },
     },
+    home,
     mem::MemBackend,
 };
 
@@ -47,7 +47,7 @@ pub struct LostMeta {
 impl LostMeta {
     /// Returns whether the backend in `dir` has this defect.
     pub fn exists(dir: &Path) -> bool {
-        File::open(dir.join(DATA_NAME)).is_ok_and(|file| only_meta(&file).is_some())
+        File::open(home::file(&OsFs, dir)).is_ok_and(|file| only_meta(&file).is_some())
     }
 
     /// Returns `None` unless the backend in `dir` has this defect.
@@ -56,7 +56,7 @@ impl LostMeta {
             return Ok(None);
         }
         let _lock = hold(dir)?;
-        let path = dir.join(DATA_NAME);
+        let path = home::file(&OsFs, dir);
         let file =
             File::options().read(true).write(true).open(&path).map_err(io_error("open", &path))?;
         Ok(only_meta(&file).map(|(number, meta)| LostMeta { file, path, meta, number, _lock }))

@@ -19,7 +19,8 @@ impl DataFile {
         // commits from reusing the pages that it leads to.
         let one_writer = self.writer.lock();
         let view = self.view()?;
-        let outline = Outline::read(&self.data, &self.data_file);
+        let path = self.place.file();
+        let outline = Outline::read(&self.data, &path);
         drop(one_writer);
 
         match outline.and_then(Outline::check) {

@@ -24,18 +24,18 @@ use super::{
 use crate::{
     Access, Backend, Bucket, CopySize, CorruptRow, Error, Op, ReadTx, Size,
     engine::{
-        backend::DirLock,
+        defragment::undo_interrupted_swap,
         error::{engine, io},
         limits::{DATABASES_MAX, LARGE_PAGES_FROM_BYTES, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
         lz4::Compressor,
         page_size,
         pages::Outline,
+        place::Place,
         readers,
         seal::{Seals, UnsealedUpTo},
     },
 };
 
-pub const DATA_NAME: &str = "data.mdb";
 /// The prefix of the names of unfinished files and their reader tables, which a start removes.
 pub(in crate::engine) const TEMPORARY_PREFIX: &str = "data.mdb.tmp";
 
@@ -75,16 +75,15 @@ impl DataFile {
         dir: &Path,
         options: LmdbOptions,
     ) -> Result<Arc<DataFile>, Error> {
-        DataFile::open_locked(dir, &DirLock::take(dir)?, options)
+        DataFile::open_locked(&Place::take(dir)?, options)
     }
 
-    /// Opens or creates the file in `dir`.
+    /// Opens or creates the file.
     pub(in crate::engine) fn open_locked(
-        dir: &Path,
-        lock: &DirLock,
+        place: &Place,
         options: LmdbOptions,
     ) -> Result<Arc<DataFile>, Error> {
-        let path = dir.join(DATA_NAME);
+        let path = place.file();
         if path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
             create_file(&path).map_err(|error| space::write_error(&path, error.into()))?;
         }
@@ -97,10 +96,10 @@ impl DataFile {
             Outline::read(&data, &path)?.check()?;
         }
 
-        let file = Arc::new(DataFile::of(&path, lock, options, used)?);
+        let file = Arc::new(DataFile::of(&path, place, options, used)?);
         // A killed process may have left a commit that is only in the page cache.
         file.env.force_sync().map_err(|error| space::write_error(&path, error))?;
-        sync_directories(dir)?;
+        sync_directories(&place.dir())?;
         file.clear_unfinished()?;
         format::check(&file)?;
         file.recount_if_stale()?;
@@ -115,15 +114,14 @@ impl DataFile {
     ) -> Result<DataFile, Error> {
         let created = page_size::create(path, self.estimate_copy()?.page_bytes).map(drop);
         created.map_err(|error| space::write_error(path, error.into()))?;
-        let mut file = DataFile::of(path, &self.lock, options, 0)?;
-        let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
+        let mut file = DataFile::of(path, &self.place, options, 0)?;
+        let own = self.data.metadata().map_err(io("stat", &self.place.file()))?;
         // This fails on file systems that have one mode for all files.
         let _best_effort = file.data.set_permissions(own.permissions());
         // The member must still be able to open the file after `sudo etcdutl defrag`.
         if vfs::os::OptionalCall::Fchown.is_safe() {
             let _needs_root = fchown(&file.data, Some(own.uid()), Some(own.gid()));
         }
-        file.data_file.clone_from(&self.data_file);
         file.corruption = self.corruption.clone();
         if self.locked_bytes.lock().is_some() {
             file.lock_memory()?;
@@ -135,18 +133,19 @@ impl DataFile {
         page_size::wanted(size, self.cache.memory_bytes(), self.large_pages_from)
     }
 
-    /// Returns a function that opens whatever file has this one's path, once this one is closed.
+    /// Returns a function that opens whatever file is in this one's place, once this one is closed.
     pub(in crate::engine) fn reopener(
         &self,
         options: LmdbOptions,
     ) -> impl FnOnce() -> Result<Arc<DataFile>, Error> + use<> {
-        let path = self.data_file.clone();
-        let lock = self.lock.clone();
+        let place = self.place.clone();
         let corruption = self.corruption.clone();
         let is_locked = self.locked_bytes.lock().is_some();
         move || {
+            let path = place.file();
+            undo_interrupted_swap(&path)?;
             let used = fs::metadata(&path).map_err(io("stat", &path))?.len() as usize;
-            let mut file = DataFile::of(&path, &lock, options, used)?;
+            let mut file = DataFile::of(&path, &place, options, used)?;
             file.corruption = corruption;
             if is_locked {
                 file.lock_memory()?;
@@ -158,11 +157,11 @@ impl DataFile {
     /// Maps a file of `used` bytes, and creates the databases that it lacks.
     fn of(
         path: &Path,
-        lock: &DirLock,
+        place: &Place,
         options: LmdbOptions,
         used: usize,
     ) -> Result<DataFile, Error> {
-        let env = open_env(path, lock, options, used)?;
+        let env = open_env(path, place, options, used)?;
         let mut txn = env.write_txn().map_err(engine)?;
         let main = env.create_database(&mut txn, None).map_err(engine)?;
         names::check_databases(main, &txn)?;
@@ -202,10 +201,9 @@ impl DataFile {
             seals: Seals::new(),
             compressor: options.compress.then(|| Box::new(Mutex::new(Compressor::new()))),
             corruption: Arc::default(),
-            data_file: path.to_owned(),
             data,
             successor: OnceLock::new(),
-            lock: lock.clone(),
+            place: place.clone(),
         };
 
         file.locate_map(&mut file.gate.write());
@@ -280,6 +278,10 @@ impl Backend for Arc<DataFile> {
         self.check_outline()
     }
 
+    fn check_in_place(&self) -> Result<(), Error> {
+        self.place.check(&self.data)
+    }
+
     fn check_invariants(&self) -> Checked {
         let _one_writer = self.writer.lock();
         self.view()?.check_invariants()
@@ -313,7 +315,7 @@ impl Backend for Arc<DataFile> {
             pages = pages.saturating_add(if all > 1 { all } else { 0 });
         }
 
-        let file = self.data.metadata().map_err(io("stat", &self.data_file))?;
+        let file = self.data.metadata().map_err(io("stat", &self.place.file()))?;
         let allocated = file.len();
         let in_use = allocated.min((pages as u64).saturating_mul(page_bytes));
         // Without a valid logical size, the quota counts the pages in use.
@@ -343,14 +345,14 @@ fn create_file(path: &Path) -> std::io::Result<()> {
 /// Opens the file with a map of the requested size, or a smaller one if the system refuses that.
 fn open_env(
     path: &Path,
-    lock: &DirLock,
+    place: &Place,
     options: LmdbOptions,
     used: usize,
 ) -> Result<Env<WithoutTls>, Error> {
     let least = used.saturating_add(options.map_size.min(MAP_STEP_BYTES));
     let mut map_size = space::affordable(options.map_size.max(least), least);
     loop {
-        match open_with_map(path, lock, options.max_readers, map_size) {
+        match open_with_map(path, place, options.max_readers, map_size) {
             Err(heed::Error::Io(source)) if source.raw_os_error() == Some(libc::ENOMEM) => {
                 if map_size == least {
                     return Err(Error::AddressSpace { bytes: used });
@@ -365,7 +367,7 @@ fn open_env(
 
 fn open_with_map(
     path: &Path,
-    _lock: &DirLock,
+    _place: &Place,
     max_readers: u32,
     map_size: usize,
 ) -> heed::Result<Env<WithoutTls>> {

@@ -232,7 +232,7 @@ impl DataFile {
     pub(super) fn extend_lock(&self, map: &Map) -> Result<(), Error> {
         let mut locked = self.locked_bytes.lock();
         let Some(locked) = &mut *locked else { return Ok(()) };
-        let file = self.data.metadata().map_err(io_error("stat", &self.data_file))?;
+        let file = self.data.metadata().map_err(io_error("stat", &self.place.file()))?;
         let bytes = usize::try_from(file.len()).unwrap_or(usize::MAX);
         let bytes = bytes.min(map.bytes);
         let refused = |source| Error::MemoryLock { bytes, source };
@@ -263,7 +263,7 @@ mod tests {
 
     /// Returns the address of the map according to `/proc/self/maps`.
     fn listed(backend: &DataFile) -> usize {
-        let inode = std::fs::metadata(&backend.data_file).unwrap().ino().to_string();
+        let inode = std::fs::metadata(backend.place.file()).unwrap().ino().to_string();
         let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
         let mut lines = maps.lines().map(|line| line.split_ascii_whitespace().collect::<Vec<_>>());
         let line = lines.find(|line| line[4] == inode && line[2] == "00000000").unwrap();

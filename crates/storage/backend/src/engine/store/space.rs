@@ -103,7 +103,7 @@ impl DataFile {
         if free < MAP_STEP_BYTES as u64 {
             free += step(&self.data, map.bytes()).unwrap_or(0) as u64;
         }
-        free_disk_space(&self.data_file).map_or(free, |disk| free.min(disk))
+        free_disk_space(&self.place.file()).map_or(free, |disk| free.min(disk))
     }
 }
 

@@ -103,7 +103,7 @@ impl ReadTx for LmdbRead {
         let successor = self.file.successor.get();
         let is_short = |free| free < crate::engine::limits::REPLACED_FREE_BYTES_MIN;
         if successor.is_some()
-            && crate::engine::free_disk_space(&self.file.data_file).is_some_and(is_short)
+            && crate::engine::free_disk_space(&self.file.place.file()).is_some_and(is_short)
         {
             return u64::MAX;
         }

@@ -72,7 +72,7 @@ impl DataFile {
                 continue;
             }
 
-            committed.map_err(|error| write_error(&self.data_file, error))?;
+            committed.map_err(|error| write_error(&self.place.file(), error))?;
             self.count_freed(&map);
             self.note_length(&map);
             return self.extend_lock(&map);

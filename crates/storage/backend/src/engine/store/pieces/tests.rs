@@ -231,10 +231,10 @@ fn a_large_value_fits_into_scattered_free_pages() {
     // Freed pages become reusable two commits later.
     lmdb.commit(&[small(rows + 1)]).unwrap();
     lmdb.commit(&[small(rows + 2)]).unwrap();
-    let before = fs::metadata(&lmdb.data_file).unwrap().len();
+    let before = fs::metadata(lmdb.place.file()).unwrap().len();
     lmdb.commit(&[put(Bucket::Key, &revision(rows + 3), value(1 << 20, 0))]).unwrap();
     lmdb.commit(&[put(Bucket::Key, &revision(rows + 4), value(1 << 20, 0))]).unwrap();
-    assert_eq!(fs::metadata(&lmdb.data_file).unwrap().len(), before);
+    assert_eq!(fs::metadata(lmdb.place.file()).unwrap().len(), before);
 }
 
 #[test]

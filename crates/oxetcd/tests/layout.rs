@@ -1,14 +1,18 @@
-//! `member/snap/db` always exists, and neither it nor a copy passes for more than it is.
+//! `member/snap/db` can be copied, replaced and deleted like etcd's.
 
 use std::{fs, os::unix::fs::FileExt};
 
+use backend::home::{self, Content};
 use cluster::{binary::reference_path, process};
-use datadir::DataDir;
+use vfs::os::OsFs;
 
-use crate::process::{Process, free_ports, lone_member};
+use crate::process::{Process, await_text, free_ports, lone_member};
 
 const DB: &str = "data/member/snap/db";
+const STORE: &str = "data/member/snap/oxetcd";
 const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
+const PLACEHOLDER: &[u8] =
+    include_bytes!("../../storage/backend/src/bbolt/testdata/placeholder.db");
 
 fn stopped(flags: &[&str]) -> Process {
     let mut member = Process::member(flags);
@@ -19,8 +23,15 @@ fn stopped(flags: &[&str]) -> Process {
     member
 }
 
-fn has_placeholder(member: &Process) -> bool {
-    member.path(DB).is_file() && !DataDir::new(&member.path("data"), None).has_database()
+fn content(member: &Process, data_dir: &str) -> Content {
+    home::content(&OsFs, &member.path(data_dir).join("member/snap"))
+}
+
+/// Gives a stopped member the layout in which a placeholder stands at `db`.
+fn put_placeholder(member: &Process, data_dir: &str) {
+    let snap = member.path(data_dir).join("member/snap");
+    home::move_to_store(&OsFs, &snap, None).unwrap();
+    fs::write(snap.join("db"), PLACEHOLDER).unwrap();
 }
 
 fn assert_refused(member: &mut Process, text: &str) {
@@ -39,27 +50,66 @@ fn start_etcd(member: &Process) -> process::Process {
 }
 
 #[test]
-fn every_start_leaves_the_placeholder() {
+fn every_start_leaves_the_backend_at_db() {
     let mut member = stopped(&[]);
-    assert!(has_placeholder(&member));
-    let changes: [fn(&Process); 4] = [
+    let changes: [fn(&Process); 6] = [
+        |_| {},
+        |member| put_placeholder(member, "data"),
         |member| fs::remove_file(member.path(DB)).unwrap(),
-        |member| fs::remove_dir_all(member.path("data/member/snap/oxetcd")).unwrap(),
-        |member| member.copy(&["saved", DB]),
+        |member| {
+            put_placeholder(member, "data");
+            fs::remove_dir_all(member.path(STORE)).unwrap();
+        },
+        |member| {
+            put_placeholder(member, "data");
+            member.copy(&["saved", DB]);
+        },
         |member| member.check("utl export --data-dir data", 0, "Exported"),
     ];
     for change in changes {
         change(&member);
         member.restart();
         member.check("ctl get a", 0, "kept");
+        assert_eq!(content(&member, "data"), Content::Backend);
+        assert!(!member.path(STORE).exists());
         member.terminate();
-        assert!(has_placeholder(&member));
     }
     assert!(member.path("data/member/snap/db.outdated").exists());
 }
 
 #[test]
-fn a_failed_join_leaves_no_placeholder_and_prevents_no_takeover() {
+fn a_copy_of_db_restores_every_write_after_finalizing_too() {
+    for flags in [&[][..], &["--reversible-to=3.5"]] {
+        let mut member = stopped(flags);
+        member.restart();
+        member.check("ctl finalize-migration", 0, "");
+        member.check("ctl put b later", 0, "OK");
+        member.check("ctl defrag", 0, "Finished");
+        member.check("ctl put c last", 0, "OK");
+        member.terminate();
+        member.copy(&[DB, "copy"]);
+
+        fs::remove_dir_all(member.path("data")).unwrap();
+        member.check("utl snapshot restore copy --skip-hash-check --data-dir data", 0, "");
+        member.restart();
+        member.check("ctl get a z --print-value-only", 0, "kept\nlater\nlast\n");
+    }
+}
+
+#[test]
+fn the_tools_read_a_backend_beside_the_placeholder_without_moving_it() {
+    let member = stopped(&[]);
+    put_placeholder(&member, "data");
+    member.check("utl check --data-dir data", 0, "no fault found");
+    member.check(&format!("utl hashkv {DB} -w json"), 0, r#""hashRevision":2"#);
+    let restore = format!("utl snapshot restore {DB} --skip-hash-check --data-dir new");
+    member.check(&restore, 0, "all writes up to revision 2");
+    assert_eq!(content(&member, "data"), Content::Placeholder);
+    member.check("utl export --data-dir data", 0, "Exported");
+}
+
+#[test]
+fn a_failed_join_leaves_no_db_and_prevents_no_takeover() {
     let mut member = stopped(&[]);
     fs::remove_dir_all(member.path("data")).unwrap();
     let [own, down] = free_ports().map(|port| format!("http://127.0.0.1:{port}"));
@@ -78,12 +128,11 @@ fn a_failed_join_leaves_no_placeholder_and_prevents_no_takeover() {
 #[test]
 fn a_copy_of_the_placeholder_is_explained_and_starts_no_empty_cluster() {
     let mut member = stopped(&[]);
-    member.copy(&[DB, "copy"]);
+    fs::write(member.path("copy"), PLACEHOLDER).unwrap();
     let restore = "snapshot restore --data-dir new --skip-hash-check";
     for command in ["snapshot status", "hashkv", "snapshot restore --data-dir new", restore] {
         member.check(&format!("utl {command} copy"), 1, "oxetcd's placeholder");
     }
-    member.check(&format!("utl {restore} {DB}"), 0, "all writes up to revision 2");
 
     fs::remove_dir_all(member.path("data")).unwrap();
     fs::create_dir_all(member.path("data/member/snap")).unwrap();
@@ -103,32 +152,51 @@ fn a_copy_of_a_renewed_database_shows_its_age() {
     for command in ["snapshot status", "hashkv", "snapshot restore --skip-hash-check"] {
         member.check(&format!("utl {command} copy"), 0, age);
     }
-    fs::remove_dir_all(member.path("data/member/snap/oxetcd")).unwrap();
+    fs::remove_dir_all(member.path(STORE)).unwrap();
     member.restart();
     member.wait_for("data-as-of");
 }
 
 #[test]
-fn a_restore_that_was_copied_over_the_old_member_is_recognized() {
-    for flags in [&[][..], &["--reversible-to=3.5"]] {
-        let mut member = stopped(flags);
-        member.check("utl snapshot restore saved --data-dir new", 0, "");
-        member.copy(&["new/member", "data"]);
-        assert_refused(&mut member, "copied over");
-        fs::rename(member.path("data/member"), member.path("old")).unwrap();
-        member.copy(&["new/member", "data"]);
-        member.restart();
-        member.check("ctl get a", 0, "kept");
+fn a_restore_that_was_copied_over_the_old_member_is_served() {
+    let layouts = [(&[][..], false), (&[], true), (&["--reversible-to=3.5"], false)];
+    for (flags, has_placeholder) in layouts {
+        for is_emptied in [false, true] {
+            let mut member = stopped(flags);
+            member.restart();
+            member.check("ctl put a undone", 0, "OK");
+            let roster = member.path("data/member/oxetcd.members");
+            await_text(|| fs::read_to_string(&roster).unwrap_or_default(), |it| !it.is_empty());
+            member.terminate();
+            if has_placeholder {
+                put_placeholder(&member, "data");
+            }
+            let note = member.path("data/member/backup-timeline");
+            fs::write(&note, "of the old history").unwrap();
+
+            member.check("utl snapshot restore saved --data-dir new", 0, "");
+            for dir in ["data/member/snap", "data/member/wal"].iter().filter(|_| is_emptied) {
+                let paths = fs::read_dir(member.path(dir)).unwrap().map(|it| it.unwrap().path());
+                paths.filter(|it| it.is_file()).for_each(|it| fs::remove_file(it).unwrap());
+            }
+            member.copy(&["new/member", "data"]);
+            for _ in 0..2 {
+                member.restart();
+                member.check("ctl get a", 0, "kept");
+                member.terminate();
+            }
+            assert!(!note.exists());
+        }
     }
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn etcd_exits_on_the_placeholder_without_changing_a_file() {
+fn etcd_exits_on_the_backend_without_changing_a_file() {
     let member = stopped(&[]);
     member.copy(&["data", "before"]);
     assert!(!start_etcd(&member).wait_blocking().unwrap().success());
-    assert!(process::read_log(&member.path("etcd.log")).contains("incompatible value"));
+    assert!(process::read_log(&member.path("etcd.log")).contains("invalid database"));
     let mut diff = std::process::Command::new("diff");
     process::stdout_of(diff.args(["-r", "data", "before"]).current_dir(&member.dir)).unwrap();
 }
