@@ -52,6 +52,7 @@ use crate::{
     write_snap,
 };
 use segments::Segments;
+use status::EtcdWrites;
 use verification::Verification;
 
 pub use activity::WalActivity;
@@ -160,6 +161,7 @@ impl Mirror {
             written_ms,
             had_writes_ms: written_ms,
             had_logins_ms: written_ms,
+            etcd_writes: EtcdWrites::default(),
         };
         let head = head_of(&files, DB_NAME).ok();
         let segments = Segments::open(&files, &mut status);
@@ -427,6 +429,7 @@ impl Mirror {
         let status = &mut self.status;
         self.head = Some(head);
         self.index = Some(database.index);
+        status.etcd_writes.bytes = 0;
         status.database = Ok(database);
         [status.written_ms, status.had_writes_ms, status.had_logins_ms] = [unix_ms; 3];
         Ok(())

@@ -7,6 +7,7 @@ use membership::Version;
 
 use super::activity::{Totals, WalActivity};
 
+const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 3_600_000;
 /// Renewals that only the passing of time causes write about this much per hour at most. It is the
 /// default quota.
@@ -15,6 +16,13 @@ const HOURLY_BYTES: u64 = 2 << 30;
 /// for each of them.
 const COMMITS_MIN: u64 = 2_000;
 const BYTES_PER_COMMIT: u64 = 16 << 10;
+/// etcd commits the writes of each such interval, and rewrites at least these bytes for that: a
+/// meta page, the root, and the leaves of the keys and of the consistent index.
+const ETCD_BATCH_MS: u64 = 100;
+const ETCD_BATCH_BYTES: u64 = 16 << 10;
+/// A backend up to this size is renewed after a minute even for a single write. That is what etcd
+/// writes in a minute for one request a second.
+const TINY_BYTES: u64 = 1 << 20;
 /// On a disk that is low on space, the WAL may grow to this size, which is that of one small
 /// segment.
 const LOW_DISK_WAL_BYTES: u64 = 8 << 20;
@@ -104,6 +112,24 @@ pub struct Status {
     pub(super) written_ms: u64,
     pub(super) had_writes_ms: u64,
     pub(super) had_logins_ms: u64,
+    pub(super) etcd_writes: EtcdWrites,
+}
+
+/// A lower bound of what etcd would have written to its database since the last renewal.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct EtcdWrites {
+    pub(super) bytes: u64,
+    /// The last write that is counted, and the time of that count.
+    counted: Option<(u64, u64)>,
+}
+
+impl EtcdWrites {
+    fn follow(&mut self, last_write: u64, now_ms: u64) {
+        if let Some((counted, counted_ms)) = self.counted.replace((last_write, now_ms)) {
+            let batches = now_ms.saturating_sub(counted_ms) / ETCD_BATCH_MS;
+            self.bytes += ETCD_BATCH_BYTES * batches.min(last_write.saturating_sub(counted));
+        }
+    }
 }
 
 impl Status {
@@ -166,6 +192,8 @@ impl Status {
         if let Ok(database) = &mut self.database {
             database.release = database.release.max(facts.release);
         }
+        self.etcd_writes.follow(self.activity.write.get(), facts.now_ms);
+
         // A clock that was set back must not postpone renewals by as much.
         let time = |lacks: bool, ms: u64| if lacks { ms.min(facts.unix_ms) } else { facts.unix_ms };
         self.written_ms = self.written_ms.min(facts.unix_ms);
@@ -206,10 +234,12 @@ impl Status {
         is_short && self.wal_bytes() >= LOW_DISK_WAL_BYTES
     }
 
-    /// Returns whether the file lacks something that can wait until a renewal is affordable: a
-    /// write of nearly an hour ago, a login that is about to expire, or a disputed entry.
+    /// Returns whether the file lacks something that can wait until a renewal is affordable: an old
+    /// write, a login that is about to expire, or a disputed entry. A write is old after nearly a
+    /// minute if the renewal costs no more than etcd's commits, and otherwise after nearly an hour.
     fn is_old(&self, database: &Database, facts: Facts) -> bool {
-        self.age_ms(facts) >= early(HOUR_MS)
+        let is_cheap = facts.size <= self.etcd_writes.bytes.max(TINY_BYTES);
+        self.age_ms(facts) >= early(if is_cheap { MINUTE_MS } else { HOUR_MS })
             || self.has_old_logins(facts, early)
             || self.lacks(self.activity.last_disputed(database.release))
     }

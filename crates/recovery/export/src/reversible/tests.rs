@@ -209,6 +209,26 @@ fn a_database_of_another_history_is_never_replaced() {
 }
 
 #[test]
+fn a_small_file_lags_by_a_minute_if_etcd_would_have_written_as_much() {
+    // The seconds until the first renewal, with a number of writes in each of them.
+    let lag = |size, writes| {
+        let mut case = Case::new();
+        case.facts.size = size;
+        let is_renewed = |_: &u64| {
+            (0..writes).for_each(|_| case.apply(Entry::default(), Some(RequestKind::Put), true));
+            case.facts.now_ms += 1000;
+            case.facts.unix_ms += 1000;
+            matches!(case.write(0), Some(Step::Renewed))
+        };
+        (1..4000).find(is_renewed)
+    };
+    assert_eq!(lag(MIB, 0), None);
+    assert_eq!([lag(MIB, 1), lag(5 * MIB, 10)], [Some(50); 2]);
+    assert_eq!([lag(5 * MIB, 1), lag(50 * MIB, 10)], [Some(321); 2]);
+    assert_eq!(lag(100 * MIB, 1), Some(3000));
+}
+
+#[test]
 fn v2_data_removes_the_file_only_after_etcd_3_5() {
     let mut case = Case::new();
     case.facts.has_v2_data = true;
