@@ -109,6 +109,32 @@ fn the_tools_read_a_backend_beside_the_placeholder_without_moving_it() {
 }
 
 #[test]
+fn db_keeps_etcds_format_for_the_programs_that_open_it() {
+    let signs: [(&str, &[&str]); 3] = [
+        ("var/etcd/data/new.etcd", &[]),
+        ("volume/data", &["volume/safe_guard"]),
+        ("db/etcd", &["db/etcd/config", "db/etcd/name"]),
+    ];
+    let mut member = stopped(&[]);
+    put_placeholder(&member, "data");
+    for ((dir, files), is_new) in signs.into_iter().zip([false, true, true]) {
+        fs::create_dir_all(member.path(dir)).unwrap();
+        files.iter().for_each(|file| fs::write(member.path(file), "").unwrap());
+        if !is_new {
+            member.copy(&["data/member", dir]);
+        }
+
+        member.restart_with(&["--data-dir", dir]);
+        assert_ne!(content(&member, dir), Content::Backend);
+        member.check("ctl put b later", 0, "OK");
+        await_text(|| format!("{:?}", content(&member, dir)), |it| it == "Database");
+        member.check("ctl finalize-migration", 1, "needs member/snap/db in etcd's format");
+        member.terminate();
+        member.check(&format!("utl snapshot status {dir}/member/snap/db"), 0, "");
+    }
+}
+
+#[test]
 fn a_failed_join_leaves_no_db_and_prevents_no_takeover() {
     let mut member = stopped(&[]);
     fs::remove_dir_all(member.path("data")).unwrap();

@@ -51,6 +51,19 @@ pub fn describe_mark(mark: Mark) -> String {
 }
 
 impl DataDir {
+    /// Returns the program that opens `db` with etcd's code before each start, if there are signs
+    /// of one. Such a member must stay reversible: Gardener's sidecar deletes a data dir whose `db`
+    /// it cannot read, and RKE2 does not start.
+    pub fn manager(&self) -> Option<&'static str> {
+        let root = self.root();
+        // The sidecar writes its file only in some releases and charts, but all use this path.
+        if root.ends_with("var/etcd/data/new.etcd") || root.with_file_name("safe_guard").is_file() {
+            return Some("Gardener's etcd-backup-restore");
+        }
+        let has_files = || ["config", "name"].iter().all(|name| root.join(name).is_file());
+        (root.ends_with("db/etcd") && has_files()).then_some("RKE2")
+    }
+
     pub fn is_reversible(&self) -> bool {
         self.path_of::<Reversible>().exists()
     }

@@ -286,6 +286,7 @@ impl Mirror {
     fn obstacle(&self, facts: Facts, is_waiting: bool) -> Option<String> {
         let has_file = self.status.database.is_ok();
         match &self.status.failure {
+            _ if self.status.limits.needs_file => None,
             _ if facts.has_v2_data && !facts.release.has(Capability::V2Api) => {
                 Some(HAS_V2.to_owned())
             }

@@ -44,6 +44,8 @@ pub struct Limits {
     /// `--auth-token-ttl`, if tokens are simple ones.
     pub token_ttl_ms: Option<u64>,
     pub retry_ms: u64,
+    /// Whether the file must stay in any case, because a program would delete the data without it.
+    pub needs_file: bool,
 }
 
 impl Limits {

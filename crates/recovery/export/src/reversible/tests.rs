@@ -22,6 +22,7 @@ const LIMITS: Limits = Limits {
     quota: Some(2048 * MIB),
     token_ttl_ms: Some(6 * MINUTE),
     retry_ms: 1000,
+    needs_file: false,
 };
 
 /// The restrictions that a member has received: `None` for all snapshots, or the index that is due.
@@ -192,6 +193,16 @@ fn without_space_the_old_file_stays_until_the_wal_needs_the_space() {
     assert!(matches!(case.write(0), Some(Step::Renewed)));
     assert_eq!(case.member.0, [None, Some(u64::MAX), Some(1920)]);
     assert!(case.has_file() && case.can_swap() && home::has_stored(&case.fs, "/".as_ref()));
+}
+
+#[test]
+fn a_file_that_another_program_needs_stays_on_a_full_disk() {
+    let mut case = Case::new();
+    case.mirror.status.limits.needs_file = true;
+    case.facts.is_disk_full = true;
+    case.facts.free_bytes = 0;
+    assert!(matches!(case.write(20), Some(Step::Failed(_))) && case.write(1).is_none());
+    assert!(case.has_file() && case.member.0.is_empty());
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use api::{etcdserverpb::AlarmType, ids::RaftIndex};
 use backend::{
     ReadTx,
@@ -43,6 +43,9 @@ pub fn finalize(handle: &Handle) -> Result<bool> {
     let mut state = reversible.state.lock();
     reversible.is_finalizing.store(false, Ordering::SeqCst);
     let Some(Start { dir, mirror, .. }) = &mut *state else { return Ok(false) };
+    if let Some(manager) = dir.manager() {
+        bail!("{manager} manages this data directory, and needs member/snap/db in etcd's format");
+    }
     let backend = &handle.store.backend;
     let mut host = Host::new(handle);
     ensure!(

@@ -49,6 +49,7 @@ pub(super) fn open(
         quota: None,
         token_ttl_ms: None,
         retry_ms: 1_000,
+        needs_file: false,
     };
     let files = Files::new(fs, snap_dir(), wal_dir());
     let applied = schema::read_consistent(&*backend.read()?)?.map(|(index, _)| index);

@@ -32,8 +32,12 @@ use crate::settings::Settings;
 /// How long a joining member waits for each peer's version.
 const PEER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Returns `--reversible-to`.
+/// Returns `--reversible-to`, or its default if another program needs etcd's database.
 pub(super) fn requested(settings: &Settings) -> Option<Version> {
+    given(settings).or_else(|| settings.dir().manager().map(|_| export::OLDEST))
+}
+
+fn given(settings: &Settings) -> Option<Version> {
     Version::parse(settings.config.reversible_to())
 }
 
@@ -44,7 +48,7 @@ pub(super) fn mark(settings: &Settings, release: Version) -> Result<()> {
         return Ok(());
     }
     let release = release.clamp(export::OLDEST, export::NEWEST);
-    if requested(settings).is_some_and(|requested| requested != release) {
+    if given(settings).is_some_and(|given| given != release) {
         conditions::event!(
             WARN,
             Setting,
@@ -81,6 +85,10 @@ pub(super) fn open(
     log: &LogOutline,
 ) -> Result<Option<Start>> {
     let dir = settings.dir();
+    if let Some(manager) = dir.manager() {
+        tracing::info!(manager, "keeping member/snap/db in etcd's format for another program");
+        mark(settings, given(settings).unwrap_or(export::OLDEST))?;
+    }
     let Some(marker) = dir.read::<Reversible>()? else { return Ok(None) };
     let release = Version::parse(&marker.release)
         .with_context(|| format!("{} is invalid", dir.path_of::<Reversible>().display()))?;
@@ -107,6 +115,7 @@ fn limits(settings: &Settings) -> Limits {
         quota: settings.limits.quota.bytes(),
         token_ttl_ms: is_simple.then(|| settings.config.auth_token_ttl().saturating_mul(1000)),
         retry_ms: RETRY_MS,
+        needs_file: settings.dir().manager().is_some(),
     }
 }
 
