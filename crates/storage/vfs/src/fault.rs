@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
 
-use crate::{File, Fs, OpenMode};
+use crate::{File, Fs, OpenMode, os::Displaced};
 
 /// The kinds of operations that can be made to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,12 +35,15 @@ pub enum Fault {
     /// A write stores, or a preallocation reserves, at most this many bytes and returns `ENOSPC`.
     /// Other operations only return the error.
     ShortWrite(usize),
+    /// It has no effect and returns [`Displaced`].
+    Displaced,
 }
 
 #[derive(Default)]
 struct State {
     counts: BTreeMap<Operation, u64>,
     plans: BTreeMap<(Operation, u64), Fault>,
+    is_displaced: bool,
 }
 
 /// A wrapper that fails the scheduled operations. Clones share the schedule and the counts.
@@ -68,6 +71,11 @@ impl FaultFs {
         state.plans.insert((operation, count + nth), fault);
     }
 
+    /// Refuses all changes by path, as a [`crate::os::Claim`] does, or allows them again.
+    pub fn set_displaced(&self, is_displaced: bool) {
+        self.state.lock().is_displaced = is_displaced;
+    }
+
     /// Returns the number of operations of this kind so far, including failed ones.
     pub fn count(&self, operation: Operation) -> u64 {
         self.state.lock().counts.get(&operation).copied().unwrap_or(0)
@@ -92,6 +100,7 @@ fn check(state: &Mutex<State>, operation: Operation) -> io::Result<()> {
         None => Ok(()),
         Some(Fault::Error(code)) => Err(io::Error::from_raw_os_error(code)),
         Some(Fault::ShortWrite(_)) => Err(no_space()),
+        Some(Fault::Displaced) => Err(displaced()),
     }
 }
 
@@ -99,9 +108,16 @@ fn no_space() -> io::Error {
     io::Error::from_raw_os_error(libc::ENOSPC)
 }
 
+fn displaced() -> io::Error {
+    io::Error::other(Displaced(Vec::new()))
+}
+
 impl Fs for FaultFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         check(&self.state, Operation::Open)?;
+        if mode != OpenMode::Read {
+            self.check_claim(path)?;
+        }
         let inner = self.inner.open(path, mode)?;
         Ok(Box::new(FaultFile { inner, state: Arc::clone(&self.state) }))
     }
@@ -113,21 +129,29 @@ impl Fs for FaultFs {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         check(&self.state, Operation::Rename)?;
+        self.check_claim(from)?;
         self.inner.rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         check(&self.state, Operation::Remove)?;
+        self.check_claim(path)?;
         self.inner.remove(path)
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
         check(&self.state, Operation::Remove)?;
+        self.check_claim(dir)?;
         self.inner.remove_dir_all(dir)
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        self.check_claim(dir)?;
         self.inner.create_dir_all(dir)
+    }
+
+    fn check_claim(&self, path: &Path) -> io::Result<()> {
+        if self.state.lock().is_displaced { Err(displaced()) } else { self.inner.check_claim(path) }
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -153,6 +177,7 @@ impl File for FaultFile {
         let fault = self.state.lock().next(Operation::Write);
         match fault {
             None => self.inner.write_at(data, offset),
+            Some(Fault::Displaced) => Err(displaced()),
             Some(Fault::Error(code)) => Err(io::Error::from_raw_os_error(code)),
             Some(Fault::ShortWrite(bytes)) => {
                 self.inner.write_at(&data[..bytes.min(data.len())], offset)?;
@@ -165,6 +190,7 @@ impl File for FaultFile {
         let fault = self.state.lock().next(Operation::Preallocate);
         match fault {
             None => self.inner.preallocate(len),
+            Some(Fault::Displaced) => Err(displaced()),
             Some(Fault::Error(code)) => Err(io::Error::from_raw_os_error(code)),
             Some(Fault::ShortWrite(bytes)) => {
                 self.inner.preallocate(len.min(bytes as u64))?;

@@ -46,6 +46,12 @@ pub trait Fs: Send + Sync {
     /// Creates a directory and any missing parents with mode 0700.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
+    /// Fails with [`crate::os::Displaced`] if changes at `path` would be refused now. Each change
+    /// checks that itself, so this only saves work that could not be finished.
+    fn check_claim(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Returns the sorted names in a directory, omitting those that are not UTF-8.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 

@@ -2,8 +2,11 @@
 //!
 //! Locks are open file description locks, as in etcd on Linux. They exclude etcd and also other
 //! handles in this process. A lock belongs to its handle and survives a rename.
+//!
+//! Every change by path is subject to the [`Claim`] of a running member.
 
 mod bulk;
+mod claim;
 mod freeing;
 pub mod in_flight;
 mod lock;
@@ -23,6 +26,7 @@ use rustix::{fs::FallocateFlags, io::Errno};
 use crate::{File, Fs, OpenMode};
 
 pub use bulk::{SMALL_FILE_BYTES, WriteBehind, drop_behind, fadvise};
+pub use claim::{Claim, Displaced, check_claim, under_claim};
 pub use freeing::{free_gradually, free_part};
 pub use lock::Lockable;
 pub use optional::OptionalCall;
@@ -51,32 +55,38 @@ impl Fs for OsFs {
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
-        Ok(Box::new(OsFile(Lockable::new(options.open(path)?))))
+        let open = || options.open(path);
+        let file = if mode == OpenMode::Read { open() } else { under_claim(&[path], open) };
+        Ok(Box::new(OsFile(Lockable::new(file?))))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         // The parent of a bare file name is the empty path, which means the working directory.
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        fs::File::open(dir)?.sync_all()
+        fs::File::open(dir).map_err(|error| claim::explain(dir, error))?.sync_all()
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        rename::patiently(from, to)
+        under_claim(&[from, to], || rename::patiently(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        under_claim(&[path], || fs::remove_file(path))
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        match fs::remove_dir_all(dir) {
+        match under_claim(&[dir], || fs::remove_dir_all(dir)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             other => other,
         }
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(dir)
+        under_claim(&[dir], || DirBuilder::new().recursive(true).mode(0o700).create(dir))
+    }
+
+    fn check_claim(&self, path: &Path) -> io::Result<()> {
+        check_claim(path)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {

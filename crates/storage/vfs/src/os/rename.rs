@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use super::under_claim;
+
 const RETRIES: usize = 50;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -45,8 +47,11 @@ pub fn renames_open_files(dir: &Path) -> bool {
         fs::rename(&from, &to)?;
         files.iter().try_for_each(|file| file.metadata().map(drop))
     };
-    remove();
-    let works = test().is_ok();
-    remove();
-    works
+    let tested = under_claim(&[&from, &to], || {
+        remove();
+        let tested = test();
+        remove();
+        tested
+    });
+    tested.is_ok()
 }
