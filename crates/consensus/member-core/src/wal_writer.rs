@@ -86,6 +86,8 @@ pub enum WalStep<T> {
     SnapshotFileWritten,
     /// The disk had no space for the file of a local snapshot, so the WAL keeps its entries.
     SnapshotSkipped,
+    /// The same, because the member's directories are no longer at their paths.
+    SnapshotRefused,
     /// A snapshot from the leader has arrived while the file of a local one was being written.
     SnapshotSuperseded,
     /// A snapshot from the leader is recorded in the WAL. It takes effect with the next ready.
@@ -393,6 +395,9 @@ impl<T> WalWriter<T> {
         // A local snapshot only shortens the WAL, so the member can do without it.
         if saved.as_ref().is_err_and(wal::snap::Error::is_disk_full) {
             return Ok(WalStep::SnapshotSkipped);
+        }
+        if saved.as_ref().is_err_and(wal::snap::Error::is_displaced) {
+            return Ok(WalStep::SnapshotRefused);
         }
         saved.attempt(FILE_FAILED)?;
         // A restart opens the WAL at its last record, even if an earlier one has a higher index.

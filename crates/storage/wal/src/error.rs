@@ -2,6 +2,8 @@
 
 use std::{io, path::Path};
 
+use vfs::os::Displaced;
+
 /// Each message includes its cause. A field that is spelled `r#source` is therefore not also the
 /// error's source, which would print it twice.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +88,11 @@ impl Error {
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Error::Io { source, .. } if is_full(source))
     }
+
+    /// Whether a change was refused, because the member's directories are no longer at their paths.
+    pub(crate) fn is_displaced(&self) -> bool {
+        matches!(self, Error::Io { source, .. } if is_displaced(source))
+    }
 }
 
 /// Adds the action and the path to an I/O error.
@@ -97,6 +104,10 @@ impl<T> Attempt<T> for io::Result<T> {
     fn attempt(self, action: &'static str, path: &Path) -> Result<T, Error> {
         self.map_err(|source| Error::Io { action, path: path.display().to_string(), source })
     }
+}
+
+pub(crate) fn is_displaced(error: &io::Error) -> bool {
+    Displaced::of(error).is_some()
 }
 
 /// Returns whether the disk has no space left, or the user has exhausted a quota on it.

@@ -19,6 +19,7 @@
 //!   returned, its records survive a power loss (unless syncing is turned off).
 //! - After a failed write or sync, the [`Wal`] rejects all further calls. The state of the disk is
 //!   then unknown, and a second sync may succeed without having written anything.
+//! - While the file system refuses a new segment with [`vfs::os::Displaced`], the last one grows.
 //! - Only the last segment is truncated, and only at a record that is incomplete or has a sector of
 //!   zeros. The caller learns of every such [`TornTail`], and a copy is kept if there is space.
 //!

@@ -44,6 +44,11 @@ impl Error {
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Error::Io(source) if crate::error::is_full(source))
     }
+
+    /// Whether the file was refused, because the member's directories are no longer at their paths.
+    pub fn is_displaced(&self) -> bool {
+        matches!(self, Error::Io(source) if crate::error::is_displaced(source))
+    }
 }
 
 pub fn name(term: Term, index: RaftIndex) -> String {

@@ -23,7 +23,7 @@ use vfs::Fs;
 
 use crate::{
     Error,
-    error::Attempt,
+    error::{Attempt, is_displaced},
     prepare::{Preparation, Prepared},
     purge::Purge,
     record::Encoder,
@@ -82,6 +82,8 @@ pub struct Wal {
     segments: Vec<Segment>,
     /// The offset in the last segment at which the encoder's buffer will be written.
     offset: u64,
+    /// After a refused cut, the offset at which the next one is tried. Otherwise it is 0.
+    retry_cut_at: u64,
     /// Whether records have been written since the last sync.
     has_unsynced: bool,
     blocks: blocks::Blocks,
@@ -124,6 +126,7 @@ impl Wal {
             metadata,
             segments,
             offset: 0,
+            retry_cut_at: 0,
             has_unsynced: false,
             blocks: blocks::Blocks::default(),
             encoder: Encoder::new(0),
@@ -155,7 +158,7 @@ impl Wal {
             wal.buffer(hard_state, entries);
 
             let buffered = wal.encoder.buffer.len();
-            if wal.offset + buffered as u64 >= wal.options.segment_bytes {
+            if wal.offset + buffered as u64 >= wal.options.segment_bytes.max(wal.retry_cut_at) {
                 wal.cut()
             } else if is_on(Mutant::VoteNotSynced) && must_sync && entries.is_empty() {
                 wal.stats.syncs += 1;
@@ -290,10 +293,11 @@ impl Wal {
     /// Writes and syncs any buffered records, deletes a prepared segment, and unlocks all segments.
     pub fn close(mut self) -> Result<(), Error> {
         self.sync()?;
-        if let Some(prepared) = self.prepared.take() {
-            self.fs.remove(&prepared.path).attempt("remove", &prepared.path)?;
+        let Some(prepared) = self.prepared.take() else { return Ok(()) };
+        match self.fs.remove(&prepared.path) {
+            Err(error) if is_displaced(&error) => Ok(()),
+            removed => removed.attempt("remove", &prepared.path),
         }
-        Ok(())
     }
 
     fn check(&self) -> Result<(), Error> {

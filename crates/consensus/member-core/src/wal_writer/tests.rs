@@ -53,6 +53,7 @@ fn name<T>(done: &WalStep<T>) -> &'static str {
         WalStep::Persisted { .. } => "saved",
         WalStep::SnapshotFileWritten => "written",
         WalStep::SnapshotSkipped => "skipped",
+        WalStep::SnapshotRefused => "refused",
         WalStep::SnapshotSuperseded => "superseded",
         WalStep::Purged(_) => "purged",
         WalStep::SnapshotRecorded => "recorded",
@@ -218,6 +219,28 @@ fn a_snapshot_file_that_fails_to_sync_stops_the_member_without_a_record() {
     let done = WalJob::Done(log.chore().unwrap().run());
     let failed = log.step(&mut std::iter::once(done)).err().unwrap();
     assert_eq!((failed.what, opened_at(&fs)), (FILE_FAILED, 0));
+}
+
+#[test]
+fn a_displaced_member_skips_its_snapshots_and_purges_until_it_is_back() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 0, snapshots: 1 });
+    let faults = FaultFs::new(Arc::new(fs.clone()));
+    log.fs = Arc::new(faults.clone());
+    run(&mut log, &fs, vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(3))]);
+    run_chores(&mut log, &fs);
+    run(&mut log, &fs, vec![WalJob::RecordSnapshot(snapshot(5))]);
+    let written = WalJob::Done(log.chore().unwrap().run());
+
+    faults.set_displaced(true);
+    run(&mut log, &fs, vec![written, WalJob::RecordSnapshot(snapshot(7))]);
+    assert_eq!(run_chores(&mut log, &fs), [("purged", 5), ("refused", 5)]);
+    assert_eq!(snapshot_files(&fs), [file_name(3), file_name(5)]);
+
+    faults.set_displaced(false);
+    run(&mut log, &fs, vec![save(2, 10..=10), WalJob::RecordSnapshot(snapshot(10))]);
+    assert_eq!(run_chores(&mut log, &fs), [("released", 10), ("purged", 10)]);
+    assert_eq!(snapshot_files(&fs), [file_name(10)]);
 }
 
 /// The backend must not get ahead of every snapshot at which the WAL can be opened.

@@ -99,6 +99,9 @@ impl WalLoop {
                 WalStep::SnapshotFileWritten
                 | WalStep::SnapshotSuperseded
                 | WalStep::SnapshotRecorded => {}
+                // The condition `data-deleted` reports the cause. A request for another snapshot
+                // would be refused too, so the next one follows the schedule.
+                WalStep::SnapshotRefused => {}
                 WalStep::SnapshotSkipped => {
                     self.awaits_snapshot = false;
                     conditions::event!(
@@ -173,6 +176,7 @@ impl WalLoop {
             }
             WalStep::SnapshotFileWritten => observe_snapshot_file(handle, elapsed),
             WalStep::SnapshotSkipped
+            | WalStep::SnapshotRefused
             | WalStep::SnapshotSuperseded
             | WalStep::SnapshotRecorded
             | WalStep::Released(_)

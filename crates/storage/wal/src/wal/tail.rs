@@ -12,11 +12,14 @@ use vfs::{File, OpenMode};
 use super::{BUFFER_BYTES_MAX, Wal};
 use crate::{
     Error,
-    error::{Attempt, is_full},
+    error::{Attempt, is_displaced, is_full},
     prepare,
     record::Kind,
     segment::{self, Name, Segment},
 };
+
+/// A refused cut is tried again this many times while the WAL grows by the size of a segment.
+const CUT_RETRIES_PER_SEGMENT: u64 = 16;
 
 impl Wal {
     pub(super) fn tail(&self) -> &Segment {
@@ -103,7 +106,9 @@ impl Wal {
         debug_assert!(!self.has_unsynced, "a segment is synced before it gets its name");
         let is_renamed = match self.fs.rename(from, to) {
             Ok(()) if self.file().len().is_ok() => return Ok(()),
-            Err(error) if is_full(&error) => return Err(error).attempt("rename to", to),
+            Err(error) if is_full(&error) || is_displaced(&error) => {
+                return Err(error).attempt("rename to", to);
+            }
             renamed => renamed.is_ok(),
         };
         let name = self.tail().name;
@@ -112,7 +117,11 @@ impl Wal {
         if !is_renamed {
             self.fs.rename(from, to).attempt("rename to", to)?;
         }
-        let file = segment::open_locked(&*self.fs, &path, OpenMode::Write)?;
+        let file = match segment::open_locked(&*self.fs, &path, OpenMode::Write) {
+            // The segment has its name, so the previous one must not be continued.
+            Err(error) if error.is_displaced() => return Err(Error::FileNotFound),
+            opened => opened?,
+        };
         self.segments.push(Segment { name, file });
         Ok(())
     }
@@ -136,7 +145,8 @@ impl Wal {
     }
 
     /// Truncates the last segment after its last record and starts a new one. This is crash-safe,
-    /// because the new segment gets its final name only when its header is durable.
+    /// because the new segment gets its final name only when its header is durable. If the member
+    /// is displaced, the last segment stays in use.
     pub(super) fn cut(&mut self) -> Result<(), Error> {
         self.blocks.zeroed_to = None;
         self.flush()?;
@@ -146,6 +156,34 @@ impl Wal {
         self.at_tail(self.file().truncate(self.offset), "truncate")?;
         self.sync_tail()?;
 
+        let count = self.segments.len();
+        let end = self.offset;
+        let crc = self.encoder.crc;
+        match self.begin_segment(name) {
+            Err(error) if error.is_displaced() => {
+                self.segments.truncate(count);
+                self.offset = end;
+                self.encoder.crc = crc;
+                self.retry_cut_at = end + self.options.segment_bytes / CUT_RETRIES_PER_SEGMENT;
+                return Ok(());
+            }
+            begun => begun?,
+        }
+        match self.fs.sync_dir(&self.dir) {
+            // The directory has just been moved with the new segment, and has no path to sync.
+            Err(error) if is_displaced(&error) => {}
+            synced => synced.attempt("sync", &self.dir)?,
+        }
+
+        self.stats.segments_cut += 1;
+        self.retry_cut_at = 0;
+        self.has_tried_preparation = false;
+        self.begin_zeroing_ahead();
+        Ok(())
+    }
+
+    /// Makes a new segment the last one, and names it once its header is durable.
+    fn begin_segment(&mut self, name: Name) -> Result<(), Error> {
         let (temporary, file) = match self.prepared.take() {
             Some(prepared) => (prepared.path, prepared.file),
             None => prepare::on_demand(&*self.fs, &self.dir, &self.options)?,
@@ -160,13 +198,7 @@ impl Wal {
         self.sync_tail()?;
 
         let path = self.tail_path();
-        self.rename_tail(&temporary, &path)?;
-        self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
-
-        self.stats.segments_cut += 1;
-        self.has_tried_preparation = false;
-        self.begin_zeroing_ahead();
-        Ok(())
+        self.rename_tail(&temporary, &path)
     }
 
     /// Makes the recovered records durable before anything relies on them. The previous process may

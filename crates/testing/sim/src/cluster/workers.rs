@@ -305,6 +305,7 @@ impl Workers {
                 }
                 WalStep::SnapshotFileWritten
                 | WalStep::SnapshotSkipped
+                | WalStep::SnapshotRefused
                 | WalStep::SnapshotRecorded
                 | WalStep::Purged(_) => {}
             }

@@ -229,3 +229,57 @@ fn a_gradual_purge_truncates_no_segment_that_a_power_loss_can_bring_back() {
         }
     }
 }
+
+#[test]
+fn a_displaced_wal_grows_its_last_segment_and_cuts_it_once_it_is_back() {
+    for is_prepared in [false, true] {
+        let disk = disk();
+        let fs = FaultFs::new(Arc::new(disk.clone()));
+        let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(16_000)).unwrap();
+        if is_prepared {
+            let prepared = wal.preparation().unwrap().run().unwrap();
+            wal.prepared(prepared);
+        }
+        let save = |wal: &mut Wal, index| {
+            wal.save(Some(&state(1, index)), &[entry(index, 1, 100)]).unwrap();
+            wal.check_invariants().unwrap();
+            let (_, recovered) = open(&disk.crash_clone(index), &snapshot(0, 0)).unwrap();
+            assert_eq!(recovered.entries.len() as u64, index);
+        };
+        let before = names(&disk);
+        let renames = fs.count(Operation::Rename);
+
+        fs.set_displaced(true);
+        (1..=200).for_each(|index| save(&mut wal, index));
+        assert_eq!((names(&disk), wal.stats.segments_cut), (before, 0));
+        assert_eq!(fs.count(Operation::Rename) - renames, u64::from(is_prepared));
+
+        let opens = fs.count(Operation::Open);
+        (201..=230).for_each(|index| save(&mut wal, index));
+        assert!((1..10).contains(&(fs.count(Operation::Open) - opens)), "few writes try a cut");
+
+        fs.set_displaced(false);
+        (231..=250).for_each(|index| save(&mut wal, index));
+        assert_eq!(wal.stats.segments_cut, 1);
+    }
+}
+
+#[test]
+fn a_move_at_any_step_of_a_cut_loses_no_entry() {
+    for operation in [Operation::Open, Operation::Rename, Operation::SyncDir] {
+        let disk = disk();
+        let fs = FaultFs::new(Arc::new(disk.clone()));
+        let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(2048)).unwrap();
+        fs.fail(operation, 1, Fault::Displaced);
+        for index in 1..=6 {
+            wal.save(Some(&state(1, index)), &[entry(index, 1, 1000)]).unwrap();
+        }
+        assert!(fs.exhausted());
+
+        let prepared = wal.preparation().unwrap().run().unwrap();
+        wal.prepared(prepared);
+        fs.set_displaced(true);
+        wal.close().unwrap();
+        assert_eq!(open(&disk, &snapshot(0, 0)).unwrap().1.entries.len(), 6);
+    }
+}
