@@ -13,6 +13,7 @@
 //!   refuses to start, instead of starting without some writes.
 //! - While the backend is corrupt, `db` and the WAL stay, because they may be the only intact copy.
 //! - A database that somebody else has put at `db` is never replaced, because it may be a restore.
+//! - While the member is displaced, nothing is done, because the files at its paths are another's.
 
 mod activity;
 mod found;
@@ -237,6 +238,7 @@ impl Mirror {
         backend: &dyn Backend,
         member: &mut dyn Member,
     ) -> Option<Step> {
+        self.check_claim().ok()?;
         if self.status.database.is_err() && self.is_foreign() {
             let is_known = self.status.failure.replace(FOREIGN.to_owned()) == Some(FOREIGN.into());
             let path = self.files.snap_dir.join(DB_NAME);
@@ -280,6 +282,11 @@ impl Mirror {
                 Some(Step::Failed(error))
             }
         }
+    }
+
+    fn check_claim(&self) -> Result<(), Error> {
+        let Files { fs, snap_dir, .. } = &self.files;
+        fs.check_claim(snap_dir).map_err(failed("write to", snap_dir))
     }
 
     /// Returns why the member cannot keep the file. `is_waiting` is set between two attempts.
@@ -443,6 +450,7 @@ impl Mirror {
         backend: &dyn Backend,
         member: &mut dyn Member,
     ) -> Result<(), Error> {
+        self.check_claim()?;
         self.status.database = Err(obstacle);
         if !self.is_holding {
             return Ok(());

@@ -9,7 +9,7 @@ use apply::RequestKind;
 use backend::{Bucket, Op, mem::MemBackend};
 use member_core::wal_writer::{PersistRequest, WalJob};
 use prost::Message;
-use vfs::mem::MemFs;
+use vfs::{fault::FaultFs, mem::MemFs};
 
 use super::*;
 use crate::NEWEST;
@@ -246,6 +246,24 @@ fn v2_data_removes_the_file_only_after_etcd_3_5() {
     assert!(case.write(1).is_none());
     case.facts.release = NEWEST;
     assert!(matches!(case.write(0), Some(Step::Removed)) && !case.has_file());
+}
+
+#[test]
+fn a_displaced_member_leaves_the_file_alone_and_renews_it_once_it_is_back() {
+    let mut case = Case::new();
+    let faults = FaultFs::new(Arc::new(case.fs.clone()));
+    case.mirror.files.fs = Arc::new(faults.clone());
+    faults.set_displaced(true);
+    case.tamper();
+    let foreign = case.fs.read("/db".as_ref()).unwrap();
+
+    assert!(case.write(30).is_none() && !case.renews_after(600) && !case.can_swap());
+    assert!(case.mirror.remove(String::new(), &case.backend, &mut case.member).is_err());
+    assert!(case.close().is_none() && case.member.0.is_empty());
+    assert_eq!(case.fs.read("/db".as_ref()).unwrap(), foreign);
+
+    faults.set_displaced(false);
+    assert!(case.renews_after(0) && case.can_swap());
 }
 
 #[test]

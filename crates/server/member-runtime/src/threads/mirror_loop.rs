@@ -166,6 +166,7 @@ fn log(step: &Step, mirror: &Mirror, began: Instant) {
 
 /// Takes bbolt's lock as etcd would, so that an etcd which is started too early waits.
 fn lock(handle: &Handle) -> Option<DbFile> {
+    handle.fs.check_claim(&handle.snap_dir).ok()?;
     let file = DbFile::open(&handle.snap_dir.join(DB_NAME)).ok()?;
     file.try_lock(Share::Nobody).ok()?.then_some(file)
 }
