@@ -4,6 +4,7 @@ mod accounts;
 mod advice;
 mod cli;
 mod ctl;
+mod displaced;
 mod examples;
 mod export;
 mod foreign_wal;

@@ -16,7 +16,10 @@ use repair::{
     rules::{fence::Fence, plan::Order},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use vfs::os::OsFs;
+use vfs::{
+    Fs,
+    os::{OsFs, under_claim},
+};
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};
 
@@ -101,7 +104,7 @@ impl DataDir {
     pub fn remove<N: Note>(&self) -> Result<()> {
         let path = self.path_of::<N>();
         let _parent = self.act_in_parent_of(&path)?;
-        match fs::remove_file(&path) {
+        match OsFs.remove(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => {
                 removed.at("remove", &path).and_then(|()| path.parent().map_or(Ok(()), sync))
@@ -136,13 +139,14 @@ fn write_json_with_mode(path: &Path, value: &impl Serialize, mode: u32) -> Resul
     let temporary = with_suffix(path, &suffix);
     let json = serde_json::to_vec(value)?;
     // If a leftover cannot be removed, creating the file reports it.
-    let _ = fs::remove_file(&temporary);
-    let file = fs::File::options().write(true).create_new(true).mode(mode).open(&temporary);
+    let _ = OsFs.remove(&temporary);
+    let create = || fs::File::options().write(true).create_new(true).mode(mode).open(&temporary);
+    let file = under_claim(&[&temporary], create);
     let written = file.and_then(|mut file| file.write_all(&json).and_then(|()| file.sync_all()));
     let replaced = written.at("write", &temporary).and_then(|()| rename(&temporary, path));
     if replaced.is_err() {
         // The earlier failure matters more than one during cleanup.
-        let _ = fs::remove_file(&temporary);
+        let _ = OsFs.remove(&temporary);
     }
     replaced
 }

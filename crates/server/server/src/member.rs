@@ -15,6 +15,7 @@ use member_runtime::{
 };
 use repair::life::Founder;
 use tokio::task::JoinSet;
+use vfs::os::{Claim, check_claim};
 
 use crate::{
     http::{self, access::Access},
@@ -32,6 +33,8 @@ pub(crate) struct Member {
     threads: Threads,
     founder: Option<Founder>,
     _stop: StopOnDrop,
+    /// It is dropped last, because a stop writes files too.
+    _claim: Claim,
 }
 
 /// Ends background work and peer connections when a member is dropped without a graceful shutdown.
@@ -86,6 +89,7 @@ impl Member {
     ) -> Result<Member> {
         let mut parts =
             bootstrap::open(settings, &client).await.inspect_err(log_bootstrap_failure)?;
+        let claim = Claim::new(&settings.data_dir, &settings.wal_dir);
         tracing::info!(
             "local-member-id" = %parts.member,
             "local-server-version" = api::version::SERVER,
@@ -113,7 +117,7 @@ impl Member {
         }
 
         let threads = Threads::start(&handle, &options, parts)?;
-        Ok(Member { handle, threads, founder, _stop: stop })
+        Ok(Member { handle, threads, founder, _stop: stop, _claim: claim })
     }
 
     /// Serves clients and peers until `stop` resolves or the member is removed from the cluster,
@@ -269,6 +273,9 @@ async fn close_files(handle: Handle, settings: &Settings, lowered: Option<Versio
     let observers = handle.observers().clone();
     let _cancelled = executor::blocking(move || observers.audit.close()).await;
 
+    if let Err(error) = check_claim(&settings.data_dir) {
+        return conditions::event!(WARN, Warning, %error, "left the data dir as it is");
+    }
     // This comes last, because it is the only step that a kill may cut short without any loss.
     let _cancelled = executor::blocking(move || mirror_loop::close(&handle)).await;
 }

@@ -119,7 +119,10 @@ impl Security {
     pub(crate) fn renewal(&self, file: &str) -> Option<impl FnOnce() -> bool + use<>> {
         let made =
             self.self_signed.iter().find(|made| made.files.cert.as_os_str() == file)?.clone();
-        Some(move || made.files.renew(&made.hosts, made.years))
+        Some(move || {
+            vfs::os::check_claim(&made.files.cert).is_ok()
+                && made.files.renew(&made.hosts, made.years)
+        })
     }
 }
 

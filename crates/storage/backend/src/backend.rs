@@ -1,6 +1,11 @@
 //! The interface of a storage engine: consistent reads and atomic commits.
 
-use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
+use std::{
+    borrow::Cow,
+    io,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
 
 use api::ids::Revision;
 use bytes::Bytes;
@@ -109,9 +114,9 @@ pub trait Backend: Send + Sync {
         rename()
     }
 
-    /// Fails if somebody has replaced or deleted the backend's file.
-    fn check_in_place(&self) -> Result<(), Error> {
-        Ok(())
+    /// Returns the path of the backend's file, if somebody has moved, replaced or deleted that.
+    fn lost_file(&self) -> Option<PathBuf> {
+        None
     }
 
     /// Checks the engine's own records against all rows.

@@ -26,7 +26,7 @@ use rustix::{fs::FallocateFlags, io::Errno};
 use crate::{File, Fs, OpenMode};
 
 pub use bulk::{SMALL_FILE_BYTES, WriteBehind, drop_behind, fadvise};
-pub use claim::{Claim, Displaced, check_claim, under_claim};
+pub use claim::{Claim, Displaced, check_claim, is_at, under_claim};
 pub use freeing::{free_gradually, free_part};
 pub use lock::Lockable;
 pub use optional::OptionalCall;

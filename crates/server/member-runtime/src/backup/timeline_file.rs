@@ -10,12 +10,12 @@
 //! URL.
 
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use ::backup::{names::Timeline, shipper::Status};
+use vfs::{Fs, OpenMode, os::OsFs};
 
 use crate::handle::Handle;
 
@@ -79,9 +79,9 @@ impl TimelineFile {
 /// Replaces a file, so that a crash or a full disk leaves either its old text or the new one.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
-    let mut file = fs::File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
+    let file = OsFs.open(&temporary, OpenMode::Truncate)?;
+    file.write_at(text.as_bytes(), 0)?;
     file.sync_all()?;
     drop(file);
-    fs::rename(&temporary, path)
+    OsFs.rename(&temporary, path)
 }

@@ -5,8 +5,6 @@
 //! memory and disk space, and cancels the restore before the member lacks either.
 
 use std::{
-    fs,
-    os::unix::fs::DirBuilderExt,
     path::PathBuf,
     sync::{
         Arc, Weak,
@@ -28,6 +26,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use restore::{Fetch, Reporter, State};
+use vfs::{Fs, os::OsFs};
 
 use super::{base, objects::Objects};
 use crate::{common::clock::unix_ms, handle::Handle};
@@ -79,7 +78,7 @@ impl Verifier {
 
     /// Removes the files of a test restore, even if it is still running.
     pub(super) fn remove_files(&self) {
-        let _none = fs::remove_dir_all(&self.directory);
+        let _none = OsFs.remove_dir_all(&self.directory);
     }
 
     /// Verifies the newest state as well as this member can, and logs the result.
@@ -140,6 +139,9 @@ impl Verifier {
         if last.strong_count() > 0 {
             return Ok(Attempt::Skipped(Some("an earlier test restore has stalled or panicked")));
         }
+        if OsFs.check_claim(&self.directory).is_err() {
+            return Ok(Attempt::Skipped(Some("the member has lost its data directory")));
+        }
         let size = handle.store.backend.size()?;
         let copy = handle.store.backend.estimate_copy()?;
         let disk_bytes = size.counted().max(copy.bytes) * BACKENDS + DISK_BYTES_MIN;
@@ -147,7 +149,7 @@ impl Verifier {
             return Ok(Attempt::Skipped(Some(why)));
         }
 
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
+        let created = OsFs.create_dir_all(&self.directory);
         created.with_context(|| format!("failed to create {}", self.directory.display()))?;
         let cancel = Arc::new(AtomicBool::new(false));
         *last = Arc::downgrade(&cancel);

@@ -2,7 +2,7 @@
 //! `member_core::transfer::received`.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
@@ -27,17 +27,17 @@ fn remove_in_background(path: PathBuf, running: Option<&StoreHandle>) -> io::Res
     let may_wait = running.map(keeper::may_wait);
     let work = move || match may_wait {
         Some(may_wait) => remove_gradually(&aside, may_wait),
-        None => fs::remove_file(aside),
+        None => OsFs.remove(&aside),
     };
     match executor::spawn_thread("snap-gone", move || drop(work())) {
         Ok(_detached) => Ok(()),
-        Err(_) => fs::remove_file(&path),
+        Err(_) => OsFs.remove(&path),
     }
 }
 
 fn remove_gradually(path: &Path, may_wait: impl Fn() -> bool) -> io::Result<()> {
     let file = OsFs.open(path, OpenMode::Write);
-    fs::remove_file(path)?;
+    OsFs.remove(path)?;
     OsFs.sync_dir(path.parent().unwrap_or(path))?;
 
     let file = file?;
@@ -56,7 +56,7 @@ mod tests {
         const BYTES: u64 = 16 << 20;
         let dir = tempfile::tempdir().unwrap();
         let path = received::received_path(dir.path(), RaftIndex(3));
-        let open = fs::File::create(&path).unwrap();
+        let open = std::fs::File::create(&path).unwrap();
         open.set_len(BYTES).unwrap();
         remove_gradually(&path, || true).unwrap();
         assert!(!path.exists());

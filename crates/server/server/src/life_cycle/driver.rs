@@ -53,22 +53,11 @@ impl<P> Driver<P> {
 
     /// Stores the note of a stop, and starts the member again.
     fn stop(&self, stop: Stop) -> ! {
-        const FENCED: &str = "because the member has been fenced";
         let dir = &self.local.dir;
-        let why = match &stop {
-            Stop::Leave(standing) => leaving(standing),
-            Stop::Fenced { cause, .. } => {
-                conditions::event!(ERROR, Warning, "{cause}");
-                FENCED.to_owned()
-            }
-            Stop::Marked => FENCED.to_owned(),
-            Stop::Outdated(note) => {
-                format!("because the member's data is outdated: {}", note.evidence)
-            }
-            Stop::Reconsider(why) => format!("to examine the member again, because {why}"),
-            Stop::Ordered => "to recover the cluster, as requested by `etcdutl recover`".to_owned(),
-            Stop::Corrupt => "to replace the corrupt member".to_owned(),
-        };
+        let why = reason(&stop);
+        if let Stop::Fenced { cause, .. } = &stop {
+            conditions::event!(ERROR, Warning, "{cause}");
+        }
 
         let unmarked = |error| ("failed to mark the data dir", format!("{why}: {error:#}"));
         let stored = match stop {
@@ -96,6 +85,18 @@ impl<P> Driver<P> {
             ExitReason::Failed { context: Some(context), cause } => cause.0.context(context),
             ExitReason::Failed { context: None, cause } => cause.0,
         }
+    }
+}
+
+/// Completes the sentence "restarting ...".
+fn reason(stop: &Stop) -> String {
+    match stop {
+        Stop::Leave(standing) => leaving(standing),
+        Stop::Fenced { .. } | Stop::Marked => "because the member has been fenced".to_owned(),
+        Stop::Outdated(note) => format!("because the member's data is outdated: {}", note.evidence),
+        Stop::Reconsider(why) => format!("to examine the member again, because {why}"),
+        Stop::Ordered => "to recover the cluster, as requested by `etcdutl recover`".to_owned(),
+        Stop::Corrupt => "to replace the corrupt member".to_owned(),
     }
 }
 

@@ -52,9 +52,7 @@ pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()
     tasks.spawn(until_stop(handle.clone(), contradictions::warn(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), survey_peers(handle.clone())));
 
-    let store_dir = handle.snap_dir.to_path_buf();
-    let files = files::Files::new(settings.fs.clone(), store_dir, settings.wal_dir.clone());
-    tasks.spawn(until_stop(handle.clone(), files::watch(files)));
+    tasks.spawn(until_stop(handle.clone(), files::watch(handle.clone())));
 
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));

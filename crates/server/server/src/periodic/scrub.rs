@@ -8,7 +8,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs, io,
+    fs,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -23,6 +23,7 @@ use member_runtime::{
     handle::Handle,
 };
 use tokio::task::JoinSet;
+use vfs::{Fs, OpenMode, os::OsFs};
 
 use crate::life_cycle;
 
@@ -225,7 +226,7 @@ fn save(path: Option<&Path>, at: Option<&Position>) {
     let mut bytes = since_epoch().as_secs().to_be_bytes().to_vec();
     bytes.extend(at.map(Position::to_bytes).unwrap_or_default());
     let temporary = path.with_extension("scrub.tmp");
-    let kept: io::Result<()> =
-        fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, path));
+    let written = OsFs.open(&temporary, OpenMode::Truncate).and_then(|file| file.append(&bytes));
+    let kept = written.and_then(|()| OsFs.rename(&temporary, path));
     conditions::attempted("save the progress of the scrub", kept.err());
 }

@@ -1,6 +1,9 @@
 //! The LMDB implementation of [`Backend`], which owns a directory, its lock and the current file.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use api::ids::Revision;
 use invariant::Checked;
@@ -129,10 +132,10 @@ impl Backend for LmdbBackend {
         }
     }
 
-    fn check_in_place(&self) -> Result<(), Error> {
+    fn lost_file(&self) -> Option<PathBuf> {
         // This keeps out the steps that give the path to another file.
         let _no_swap = self.defragmenter.lock();
-        self.current.file()?.check_in_place()
+        self.current.file().ok()?.lost_file()
     }
 
     fn check_invariants(&self) -> Checked {

@@ -214,7 +214,7 @@ impl Defragmenter {
         to: &Path,
         rename: &dyn Fn() -> std::io::Result<()>,
     ) -> Result<(), Error> {
-        current.file()?.check_in_place()?;
+        self.check_in_place(&current.file()?)?;
         if matches!(self.phase, Phase::Copying(_) | Phase::CaughtUp(_)) {
             self.discard(current, Phase::Beginning);
         }
@@ -279,9 +279,9 @@ impl Defragmenter {
     fn begin(&mut self, current: &Current) -> Result<Defragmented, Error> {
         debug_assert!(self.retired.is_none(), "there are at most two files");
         self.number += 1;
-        self.renames_open_files = vfs::os::renames_open_files(&self.place.dir());
         let source = current.file()?;
-        source.check_in_place()?;
+        self.check_in_place(&source)?;
+        self.renames_open_files = vfs::os::renames_open_files(&self.place.dir());
         // In the copy, the rows of an outdated page could no longer be told from current ones.
         source.check_structure()?;
         let target = source.open_successor(&self.copy_path(), self.options)?;
@@ -308,7 +308,7 @@ impl Defragmenter {
         let home = self.place.dir();
         let dir = File::open(&home).map_err(io("open", &home))?;
         let old = current.file()?;
-        old.check_in_place()?;
+        self.check_in_place(&old)?;
         rename(&self.copy_path(), &self.place.file())?;
         self.phase = Phase::Ending;
         let synced = dir.sync_all().map_err(io("sync", &home));
@@ -336,7 +336,7 @@ impl Defragmenter {
         *current.changes.lock() = Changes::Ignored;
         let home = self.place.dir();
         let dir = File::open(&home).map_err(io("open", &home))?;
-        old.check_in_place()?;
+        self.check_in_place(&old)?;
         drop((old, copy));
 
         let data = self.place.file();
@@ -361,6 +361,16 @@ impl Defragmenter {
         if let Phase::Copying(copy) | Phase::CaughtUp(copy) = mem::replace(&mut self.phase, next) {
             self.retired = Some(copy.target());
         }
+    }
+
+    /// Fails if the backend's path now belongs to somebody else.
+    fn check_in_place(&self, file: &Arc<DataFile>) -> Result<(), Error> {
+        let dir = self.place.dir();
+        OsFs.check_claim(&dir).map_err(io("write to", &dir))?;
+        file.lost_file().map_or(Ok(()), |path| {
+            let path = path.display();
+            Err(Error::Engine(format!("another program has moved, replaced or deleted {path}")))
+        })
     }
 
     fn copy_path(&self) -> PathBuf {

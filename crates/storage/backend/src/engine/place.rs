@@ -2,7 +2,6 @@
 
 use std::{
     fs::File,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -58,19 +57,6 @@ impl Place {
     /// Follows a move of the file, and releases the old locks.
     pub(super) fn set(&self, new: Locked) {
         let _closed_without_the_mutex = std::mem::replace(&mut *self.0.lock(), new);
-    }
-
-    /// Fails if the path no longer leads to `open`, because somebody has replaced or deleted it.
-    pub(super) fn check(&self, open: &File) -> Result<(), Error> {
-        let path = self.file();
-        // While a file is open, no other gets its inode. Both numbers are read now, because some
-        // file systems do not keep them.
-        let named = path.metadata().map_err(io("stat", &path))?;
-        let own = open.metadata().map_err(io("stat", &path))?;
-        match (named.dev(), named.ino()) == (own.dev(), own.ino()) {
-            true => Ok(()),
-            false => Err(Error::Engine(format!("another file has replaced {}", path.display()))),
-        }
     }
 }
 

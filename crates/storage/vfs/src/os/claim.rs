@@ -23,6 +23,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+pub use pin::is_at;
 use watched::{Kind, Watched};
 
 /// The claims of this process, which has several if it embeds several members.

@@ -114,7 +114,7 @@ impl Volume {
     fn take(&self) -> Option<Reserve> {
         let mut options = File::options();
         options.write(true).mode(0o600).custom_flags(libc::O_TMPFILE);
-        let file = options.open(&self.dir).ok()?;
+        let file = vfs::os::under_claim(&[&self.dir], || options.open(&self.dir)).ok()?;
         fallocate(&file, FallocateFlags::empty(), 0, RESERVE_BYTES).ok()?;
         fill_if_sparse(&file).ok()?;
         Some(Reserve::Held { _file: file })

@@ -5,11 +5,13 @@
 //! be missing: after a crash, a full disk, a restore, or a run without an audit log.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, OpenOptions},
     io,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
+
+use vfs::{Fs, OpenMode, os::OsFs};
 
 use super::writer::Gap;
 
@@ -26,8 +28,8 @@ impl Note {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             text => text?,
         };
-        fs::remove_file(&self.0)?;
-        File::open(self.0.with_file_name("."))?.sync_all()?;
+        OsFs.remove(&self.0)?;
+        OsFs.sync_dir(&self.0.with_file_name("."))?;
         Ok(String::from_utf8_lossy(&text).strip_suffix('\n').and_then(|it| it.parse().ok()))
     }
 
@@ -39,7 +41,7 @@ impl Note {
         if log.is_file() {
             OpenOptions::new().append(true).open(log)?.sync_data()?;
         }
-        fs::write(&self.0, format!("{}\n", lost.records))
+        OsFs.open(&self.0, OpenMode::Truncate)?.append(format!("{}\n", lost.records).as_bytes())
     }
 }
 

@@ -16,6 +16,7 @@ use repair::{
     rules::advice::Advice,
 };
 use tokio::time::timeout;
+use vfs::os::check_claim;
 
 use super::{ActionError, Driver, Phase, blocking};
 use crate::{
@@ -70,7 +71,7 @@ impl Life {
     pub(crate) async fn monitor(self: Arc<Life>) {
         let driver = &self.driver;
         tokio::select! {
-            stop = life::monitor(driver) => driver.stop(stop),
+            stop = life::monitor(driver) => self.stop(stop),
             () = driver.drop_outdated_list(), if driver.local.auto => {}
             () = driver.phase.progress().wait_stopping() => {}
         }
@@ -81,9 +82,17 @@ impl Life {
         self.obey(self.gate.removed(&self.driver).await);
     }
 
+    /// Restarts the member, unless that would run it on files that an operator is still arranging.
+    fn stop(&self, stop: Stop) -> ! {
+        if let Err(error) = check_claim(self.driver.local.dir.root()) {
+            fatal(&format!("failed to restart {}", super::reason(&stop)), &error);
+        }
+        self.driver.stop(stop)
+    }
+
     fn obey(&self, end: Option<GateEnd<ActionError>>) {
         match end {
-            Some(GateEnd::Restart(stop)) => self.driver.stop(stop),
+            Some(GateEnd::Restart(stop)) => self.stop(stop),
             Some(GateEnd::Exit { what, why }) => {
                 fatal(what, &format!("{:#}", self.driver.exit_error(why)))
             }
@@ -263,12 +272,16 @@ impl Running for Driver<Handle> {
             true => Some(Stop::Ordered),
             false => dir.path_of::<Fence>().exists().then_some(Stop::Marked),
         };
-        executor::blocking(look).await.ok().flatten()
+        let root = self.local.dir.root().to_owned();
+        // The notes in a directory that has replaced the member's own are meant for its successor.
+        let own = move || look().filter(|_| check_claim(&root).is_ok());
+        executor::blocking(own).await.ok().flatten()
     }
 
     async fn rehearse(&self) -> Result<(), ActionError> {
         let dir = self.local.dir.clone();
         blocking(move || {
+            check_claim(dir.root())?;
             let held = dir.try_hold()?.context("another process has locked the data dir")?;
             held.prepare(Repair::Heal).map(drop)
         })

@@ -35,6 +35,9 @@ fn destination(handle: &Handle, seen: Option<Version>) -> Option<Version> {
 /// Exports the data directory if a downgrade requires it. The member's threads must have stopped.
 pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version>) {
     let Some(release) = destination(handle, seen) else { return };
+    if vfs::os::check_claim(&handle.snap_dir).is_err() {
+        return;
+    }
     tracing::info!(
         "target-version" = %release,
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"

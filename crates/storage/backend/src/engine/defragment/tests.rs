@@ -284,7 +284,7 @@ fn a_file_that_has_replaced_the_backend_is_neither_overwritten_nor_moved() {
     fs::write(&db, home::stand_in()).unwrap();
 
     let error = (0..1000).find_map(|_| backend.defragment(STEP).err()).unwrap();
-    assert!(error.to_string().contains("another file has replaced"), "{error}");
+    assert!(error.to_string().contains("moved, replaced or deleted"), "{error}");
     home::move_to_store(&OsFs, snap.path(), Some(&backend)).unwrap_err();
     assert_eq!(fs::read(&db).unwrap(), home::stand_in());
     assert_eq!(rows(&backend), 1000);

@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io::ErrorKind,
     os::unix::fs::{MetadataExt, fchown},
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -278,8 +278,8 @@ impl Backend for Arc<DataFile> {
         self.check_outline()
     }
 
-    fn check_in_place(&self) -> Result<(), Error> {
-        self.place.check(&self.data)
+    fn lost_file(&self) -> Option<PathBuf> {
+        Some(self.place.file()).filter(|path| !vfs::os::is_at(&self.data, path))
     }
 
     fn check_invariants(&self) -> Checked {

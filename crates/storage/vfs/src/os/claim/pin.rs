@@ -31,24 +31,28 @@ impl Pin {
         Ok(Pin { path: path.to_owned(), file: file.into() })
     }
 
-    /// Returns false only on evidence that the path leads to another file, or to none.
     pub(super) fn is_in_place(&self) -> bool {
-        self.compare().unwrap_or_else(|error| !is_gone(&error))
+        is_at(&self.file, &self.path)
+    }
+}
+
+/// Returns false only on evidence that `path` leads to another file than `file`, or to none.
+pub fn is_at(file: &File, path: &Path) -> bool {
+    compare(file, path).unwrap_or_else(|error| !is_gone(&error))
+}
+
+fn compare(file: &File, path: &Path) -> io::Result<bool> {
+    let held = file.metadata()?;
+    let found = fs::metadata(path)?;
+    if (held.dev(), held.ino()) == (found.dev(), found.ino()) {
+        return Ok(true);
+    }
+    if !RENUMBERING.contains(&(rustix::fs::fstatfs(file)?.f_type as u32)) {
+        return Ok(false);
     }
 
-    fn compare(&self) -> io::Result<bool> {
-        let held = self.file.metadata()?;
-        let found = fs::metadata(&self.path)?;
-        if (held.dev(), held.ino()) == (found.dev(), found.ino()) {
-            return Ok(true);
-        }
-        if !RENUMBERING.contains(&(rustix::fs::fstatfs(&self.file)?.f_type as u32)) {
-            return Ok(false);
-        }
-
-        // No copy has the change time of its original. A write may raise it between two looks.
-        let changed = |file: &Metadata| (file.ctime(), file.ctime_nsec());
-        let since = changed(&held)..=changed(&self.file.metadata()?);
-        Ok(held.nlink() > 0 && held.dev() == found.dev() && since.contains(&changed(&found)))
-    }
+    // No copy has the change time of its original. A write may raise it between two looks.
+    let changed = |file: &Metadata| (file.ctime(), file.ctime_nsec());
+    let since = changed(&held)..=changed(&file.metadata()?);
+    Ok(held.nlink() > 0 && held.dev() == found.dev() && since.contains(&changed(&found)))
 }
