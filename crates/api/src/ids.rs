@@ -33,6 +33,15 @@ id!(
     /// A Raft term (section 5.1 of the Raft paper).
     Term(u64), "{}");
 
+impl ClusterId {
+    /// Returns whether the IDs differ, but end in the same three hex digits. A restore of several
+    /// members chooses such an ID, so siblings have the same cluster flags and began with different
+    /// data. Unrelated clusters are siblings with a chance of one in 4,096.
+    pub fn is_sibling_of(self, other: ClusterId) -> bool {
+        self != other && (self.0 ^ other.0) & 0xfff == 0
+    }
+}
+
 impl RaftIndex {
     /// Returns the following index.
     pub fn next(self) -> RaftIndex {

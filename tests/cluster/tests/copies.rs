@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use crate::{
     founding::{start, waits},
     returning::{copy_data, put_back},
+    same_ids::restore_with_same_ids,
 };
 
 /// Runs `etcdctl` against one member until it prints `expected`.
@@ -172,17 +173,7 @@ fn a_recovery_without_a_quorum_does_not_stop_the_members_that_are_restored_besid
         abandon_a_recovery(cluster).await?;
 
         for slot in [2, 1, 0] {
-            cluster.member(slot).wipe()?;
-            let mut flags = cluster.member(slot).arguments()?;
-            let kept = ["--name", "--data-dir", "--initial-"];
-            flags.retain(|it| {
-                kept.iter().any(|name| it.starts_with(name)) && !it.contains("-state")
-            });
-            flags.push(snapshot.display().to_string());
-            cluster
-                .tool(&Binary::under_test()?, "utl snapshot restore", &flags)
-                .await?
-                .success()?;
+            restore_with_same_ids(cluster, slot, &snapshot)?;
             cluster.member(slot).start()?;
 
             if slot == 1 {

@@ -19,6 +19,7 @@ mod old_restores;
 mod operations;
 mod planted;
 mod returning;
+mod same_ids;
 mod same_limit;
 mod seed;
 mod tls;

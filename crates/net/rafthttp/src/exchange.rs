@@ -171,12 +171,13 @@ fn precondition_error(pipe: &Pipe, head: &response::Parts, body: &[u8]) -> Reque
         }
         RequestError::ClusterMismatch if pipe.log_limiter.may_log() => {
             let cluster = headers::text(&head.headers, &headers::CLUSTER_ID);
+            let advice = advice_on_mismatch(&*pipe.sink, pipe.config.cluster, &cluster);
             conditions::event!(
                 ERROR, Peer,
                 "remote-peer-id" = %pipe.peer,
                 "remote-peer-cluster-id" = cluster,
                 "local-member-cluster-id" = %pipe.config.cluster,
-                advice = advice_on_mismatch(&*pipe.sink),
+                advice,
                 "request sent was ignored due to cluster ID mismatch"
             );
         }

@@ -181,6 +181,8 @@ impl Reader {
                 );
             }
             RequestError::ClusterMismatch if self.pipe.log_limiter.may_log() => {
+                let own = self.pipe.config.cluster;
+                let advice = advice_on_mismatch(&*self.inbound.sink, own, &cluster);
                 conditions::event!(
                     WARN, Peer,
                     "remote-peer-id" = %self.pipe.peer,
@@ -188,7 +190,7 @@ impl Reader {
                     "local-member-id" = %self.pipe.config.member,
                     "local-member-cluster-id" = %self.pipe.config.cluster,
                     error = OTHER_CLUSTER,
-                    advice = advice_on_mismatch(&*self.inbound.sink),
+                    advice,
                     "request sent was ignored by remote peer due to cluster ID mismatch"
                 );
             }

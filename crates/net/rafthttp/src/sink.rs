@@ -3,7 +3,7 @@
 use std::{io, pin::Pin};
 
 use api::{
-    ids::{MemberId, RaftIndex},
+    ids::{ClusterId, MemberId, RaftIndex},
     raftpb::Message,
 };
 use bytes::Bytes;
@@ -82,9 +82,24 @@ pub const JOIN_ADVICE: &str = "to join a running cluster, add this member to it 
     and the --start-revision of the first one, so restore the others again with what its restore \
     printed";
 
-/// Returns the advice to log with a cluster ID mismatch, if any applies.
-pub(crate) fn advice_on_mismatch(sink: &dyn Sink) -> Option<&'static str> {
-    sink.is_founding().then_some(JOIN_ADVICE)
+/// Advice for members whose cluster IDs are siblings.
+const RESTORE_ADVICE: &str = "these two members were restored from different data or with \
+    different revision flags, or only one was restored with oxetcd's etcdutl; keep every data \
+    directory; to finish the restore, stop all members, and restore each from the same file with \
+    the same tool and flags; if a quorum already serves the data that you want, run `etcdctl \
+    doctor` with all endpoints, which shows how the other member joins it";
+
+/// Returns the advice to log with a cluster ID mismatch, if any applies. `theirs` is the peer's
+/// header.
+pub(crate) fn advice_on_mismatch(
+    sink: &dyn Sink,
+    own: ClusterId,
+    theirs: &str,
+) -> Option<&'static str> {
+    match u64::from_str_radix(theirs, 16) {
+        Ok(theirs) if own.is_sibling_of(ClusterId(theirs)) => Some(RESTORE_ADVICE),
+        _ => sink.is_founding().then_some(JOIN_ADVICE),
+    }
 }
 
 /// The destination of one snapshot. Dropping it without [`SnapshotReceiver::finish`] discards the

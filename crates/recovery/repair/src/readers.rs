@@ -5,6 +5,7 @@ mod member;
 pub mod pairing;
 pub mod record;
 pub mod salvage;
+pub mod state;
 pub mod summary;
 pub mod tail;
 pub mod unused;

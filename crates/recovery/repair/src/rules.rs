@@ -3,6 +3,7 @@
 //! - **After a loss of quorum**, [`plan`] chooses the survivor, [`recreate`] makes it a cluster,
 //!   [`fence`] stops the old one, and [`loss`] counts the writes that only old members have.
 //!   [`force`] is etcd's way to continue.
+//! - **A restore** gives its members the IDs of [`restored`].
 //! - **A member** decides whether it may serve by [`founding`], [`rivals`] and [`outdated`], from a
 //!   [`survey`] of the others. If it may not, it gives [`advice`]. It drops the Raft messages of
 //!   most [`strangers`].
@@ -23,6 +24,7 @@ pub mod plan;
 pub mod recreate;
 pub mod rejoin;
 pub mod resize;
+pub mod restored;
 pub mod rivals;
 pub mod strangers;
 pub mod survey;

@@ -30,6 +30,7 @@ use bytes::Bytes;
 use go_flags::exit::Failure;
 use membership::{InitialCluster, Membership, member_to_json};
 use prost::Message;
+use repair::readers::state::StateId;
 use vfs::os::OsFs;
 use wal::Wal;
 
@@ -63,6 +64,23 @@ pub fn installation(cluster: &Membership) -> Installation {
     Installation::at(cluster.members().flat_map(|member| &member.peer_urls))
 }
 
+/// Reads the identity of the data in `source`, and of the keys in `v2`.
+pub fn identify(source: &dyn Rows, v2: Option<&v2store::Store>) -> Result<StateId, Failure> {
+    let mut state = StateId::default();
+    for bucket in StateId::BUCKETS {
+        source.scan(bucket.name().as_bytes(), &mut |key, value| {
+            state.add(bucket, key, value);
+            Ok(())
+        })?;
+    }
+
+    let keys = v2.and_then(|v2| v2.get("/1", true, 0).ok());
+    if let Some(keys) = keys.filter(|it| !it.below.is_empty()) {
+        state.add(Bucket::V2, b"", keys.to_json("", true).as_bytes());
+    }
+    Ok(state)
+}
+
 /// The data of a new cluster, which has been checked but not written yet.
 pub struct NewData<'a> {
     /// The revision of the source.
@@ -90,6 +108,10 @@ impl<'a> NewData<'a> {
         })?;
         copy.edits = edits(cluster, bump.map(|bump| bump(revision)), &alarms)?;
         Ok(NewData { revision, copy, alarms })
+    }
+
+    pub fn drops_alarms(&self) -> bool {
+        !self.alarms.is_empty()
     }
 
     /// Writes and syncs the member's files. `v2` has the keys of the v2 API, which a snapshot file
@@ -120,7 +142,7 @@ impl NewFiles<'_> {
         write_wal(self.name, self.cluster, self.snap_dir, self.wal_dir, v2)?;
         for (_, alarm) in alarms {
             (self.reporter.warn)(&format!(
-                "dropped the {} alarm of member {}, which is not in the restored cluster",
+                "dropped the {} alarm of member {}, which was raised before the restore",
                 alarm.alarm().as_str_name(),
                 MemberId(alarm.member_id)
             ));
@@ -167,15 +189,15 @@ fn edits(
     Ok(edits)
 }
 
-/// Returns the alarms that name no member of `cluster`, each with its stored key. They would block
-/// writes.
+/// Returns the alarms to drop, each with its stored key. Those of former members would block
+/// writes. Several members keep none, because their sources may differ in them.
 pub(crate) fn alarms_of_others(
     source: &dyn Rows,
     cluster: &Membership,
 ) -> Result<Vec<(Bytes, AlarmMember)>, Failure> {
     let mut alarms = Vec::new();
     source.scan(Bucket::Alarm.name().as_bytes(), &mut |key, _| {
-        let is_of_other = |alarm: &AlarmMember| cluster.member(MemberId(alarm.member_id)).is_none();
+        let is_of_other = |alarm: &AlarmMember| !cluster.is_only(MemberId(alarm.member_id));
         let alarm = AlarmMember::decode(key).ok().filter(is_of_other);
         alarms.extend(alarm.map(|alarm| (Bytes::copy_from_slice(key), alarm)));
         Ok(())

@@ -52,6 +52,8 @@ pub fn remedy(cause: Cause, caller: &str, listener: &str) -> String {
         Cause::OtherCluster => format!(
             "compare --initial-cluster, --initial-cluster-token, --initial-cluster-state and \
              --data-dir of {listener} with those of {caller}\n\
+             if one of them was restored, check that both were restored from the same file, with \
+             the same tool and revision flags\n\
              add the client URL of {listener} to --endpoints, and run the doctor again"
         ),
         Cause::Incompatible => {

@@ -346,10 +346,8 @@ mutants! {
         "an empty founder that restarts before its verdict serves beside restored peers";
     FounderComparesEarly = "founder-compares-early", "oxetcd", "repair::life::Founder", QuorumKept, Rare,
         "a late founder compares the revision that it had before it caught up, and stops";
-    LoneRestoreServes = "lone-restore-serves", "etcd", "repair::life::Founder", EmptyFounder, Rare,
-        "a member that was restored alone applies its cluster's old log to that data, and serves";
-    RestoreCheckedOnce = "restore-checked-once", "oxetcd", "repair::life::Founder", EmptyFounder, Rare,
-        "a member that was restored alone and restarts before its verdict serves";
+    RestoreRepeatsIds = "restore-repeats-ids", "etcd", "repair::rules::restored", EmptyFounder, Rare,
+        "members that were restored from different states get the same IDs, and serve together";
     ReplayForgotten = "replay-forgotten", "etcd", "raft_node::Node", ForksApart, Rare,
         "a wiped founder that restarts during its replay elects itself where it was the sole voter";
     ReplayTakenForCopy = "replay-taken-for-copy", "oxetcd", "repair::life", QuorumKept, Rare,

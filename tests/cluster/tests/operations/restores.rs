@@ -13,9 +13,10 @@ use cluster::{
 };
 
 use super::{Ctl, add_learner, logged, options, remedy::PASSWORD};
+use crate::same_ids::restore_with_same_ids;
 
 /// Replaces a member's data directory with a restored one, and leaves the member stopped. With
-/// `cluster_flags`, it gets the name, URLs and IDs that it had before.
+/// `cluster_flags`, it gets the name, URLs and token that it had before.
 fn restore(cluster: &mut Cluster, slot: usize, file: &Path, cluster_flags: bool) -> Result<()> {
     let member = cluster.member(slot);
     member.kill();
@@ -30,8 +31,7 @@ fn restore(cluster: &mut Cluster, slot: usize, file: &Path, cluster_flags: bool)
     Ok(())
 }
 
-/// Saves a snapshot with each value of the key. Members that are restored from them cannot tell at
-/// their start that they differ, because they compare only revisions.
+/// Saves a snapshot with each value of the key, at the same revision.
 async fn save_at_one_revision(
     cluster: &mut Cluster,
     ctl: &Ctl,
@@ -60,7 +60,7 @@ fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_prin
         }
         let [old, new] = save_at_one_revision(cluster, &ctl, ["old", "new"]).await?;
         for (slot, file) in [&old, &new, &new].into_iter().enumerate() {
-            restore(cluster, slot, file, true)?;
+            restore_with_same_ids(cluster, slot, file)?;
         }
         (0..3).try_for_each(|slot| cluster.member(slot).start())?;
         let first = cluster.member(0).name();
@@ -82,7 +82,7 @@ fn data_that_only_the_minority_has_is_kept_as_documented() -> Result<()> {
         let ctl = Ctl::at(cluster, 0)?;
         let [full, other] = save_at_one_revision(cluster, &ctl, ["precious", "other"]).await?;
         for (slot, file) in [&full, &other, &other].into_iter().enumerate() {
-            restore(cluster, slot, file, true)?;
+            restore_with_same_ids(cluster, slot, file)?;
         }
         (0..3).try_for_each(|slot| cluster.member(slot).start())?;
         let bump = "--bump-revision=1000000000";
@@ -96,41 +96,67 @@ fn data_that_only_the_minority_has_is_kept_as_documented() -> Result<()> {
 }
 
 #[test]
-fn a_member_that_was_restored_from_another_snapshot_than_its_peers_never_serves() -> Result<()> {
+fn members_that_were_restored_from_different_data_reject_each_other_and_say_why() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let ctl = Ctl::at(cluster, 1)?;
-        let [early, late] = ["early", "late"].map(|name| cluster.directory.join(name));
-        for file in [&early, &late] {
-            ctl.prints("put key value", 0, &[]).await?;
-            ctl.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        let [old, new] = save_at_one_revision(cluster, &ctl, ["old", "new"]).await?;
+        for (slot, file) in [&old, &new, &new].into_iter().enumerate() {
+            restore(cluster, slot, file, true)?;
         }
 
-        for files in [[&late, &early, &early], [&early, &late, &late]] {
-            (0..3).try_for_each(|slot| restore(cluster, slot, files[slot], true))?;
-            (1..3).try_for_each(|slot| cluster.member(slot).start())?;
-            ctl.prints("get key", 0, &["value"]).await?;
+        let cause = "were restored from different data";
+        let both =
+            Ctl::at(cluster, 1)?.with(&format!("--endpoints={}", cluster.member(0).client_url()));
+        (0..2).try_for_each(|slot| cluster.member(slot).start())?;
+        logged(cluster, &["cluster ID mismatch", cause]).await?;
+        both.prints("doctor", 20, &[cause, "Restore them from one source"]).await?;
 
-            // A supervisor starts it again.
-            for _ in 0..2 {
-                cluster.member(0).start()?;
-                ensure!(cluster.member(0).wait_exit(READY_LIMIT).await? == Some(1));
-            }
-            ensure!(cluster.member(0).log().contains("it was restored, while"));
-            ctl.prints("put key more", 0, &[]).await?;
-        }
-        Ok(())
+        cluster.member(2).start()?;
+        ctl.prints("get key", 0, &["new"]).await?;
+        both.prints("doctor", 20, &[cause, "--initial-cluster-state=existing"]).await?;
+
+        let first = cluster.member(0);
+        first.wipe()?;
+        first.once = vec!["--initial-cluster-state=existing".to_owned()];
+        first.start()?;
+        both.prints("doctor", 0, &["healthy: 3 of 3", "hashes match"]).await
     })
 }
 
 #[test]
-fn members_that_start_empty_beside_a_restored_one_never_serve() -> Result<()> {
+fn members_that_start_empty_with_their_first_flags_join_a_restored_one() -> Result<()> {
+    Cluster::with(options(3)?, async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        let file = cluster.directory.join("snapshot");
+        ctl.prints("put key precious", 0, &[]).await?;
+        ctl.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        (1..3).try_for_each(|slot| cluster.member(slot).wipe())?;
+        restore(cluster, 0, &file, true)?;
+        cluster.member(0).start()?;
+        ctl.prints("doctor", 20, &["no quorum has formed yet"]).await?;
+
+        for slot in 1..3 {
+            cluster.member(slot).start()?;
+            Ctl::at(cluster, slot)?.prints("get key", 0, &["precious"]).await?;
+        }
+
+        // It has voted, so it must not return empty.
+        cluster.member(2).wipe()?;
+        cluster.member(2).start()?;
+        ensure!(cluster.member(2).wait_exit(READY_LIMIT).await? == Some(1));
+        logged(cluster, &["has already been bootstrapped"]).await
+    })
+}
+
+#[test]
+fn members_that_start_empty_beside_one_that_etcd_restored_never_serve() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
         let file = cluster.directory.join("snapshot");
         ctl.prints("put key precious", 0, &[]).await?;
         ctl.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
         (0..3).for_each(|slot| cluster.member(slot).kill());
-        restore(cluster, 0, &file, true)?;
+        restore_with_same_ids(cluster, 0, &file)?;
         cluster.member(0).start()?;
 
         for slot in 1..3 {

@@ -105,7 +105,11 @@ pub fn empty_start(
     if let Some(other) = running().find(expects) {
         return EmptyStart::Rejoin(other.cluster);
     }
-    if let Some(other) = running().find(|other| founds.is_some_and(|id| other.supersedes(id))) {
+    // The cluster of these flags may have been restored before it was recovered.
+    let replaces = |other: &MemberReport, id| {
+        other.supersedes(id) || other.recoveries.iter().any(|it| it.from.is_sibling_of(id))
+    };
+    if let Some(other) = running().find(|other| founds.is_some_and(|id| replaces(other, id))) {
         return EmptyStart::Refuse(other.cluster);
     }
 

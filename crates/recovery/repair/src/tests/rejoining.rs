@@ -368,5 +368,12 @@ fn an_empty_member_rejoins_only_a_recovered_cluster_that_expects_it() {
         decide(false, &[MemberReport { expected: vec![peer(2)], ..new.clone() }]),
         EmptyStart::Rejoin(ClusterId(20))
     );
-    assert_eq!(decide(true, &[new]), EmptyStart::Refuse(ClusterId(20)));
+    assert_eq!(decide(true, std::slice::from_ref(&new)), EmptyStart::Refuse(ClusterId(20)));
+
+    // The same holds if the recovered cluster had been restored with this member's flags.
+    let sibling = Some(ClusterId(0x1009));
+    assert_eq!(
+        empty_start(&peer(2).urls, sibling, true, &[new]),
+        EmptyStart::Refuse(ClusterId(20))
+    );
 }

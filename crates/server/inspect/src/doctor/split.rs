@@ -7,7 +7,7 @@
 
 use std::cmp::Reverse;
 
-use api::etcdserverpb::Member;
+use api::{etcdserverpb::Member, ids::ClusterId};
 
 use super::{
     finding::{Finding, Level::Critical, list},
@@ -46,7 +46,12 @@ fn lists(visit: &Visit, id: u64) -> bool {
     members(visit).iter().any(|member| member.id == id)
 }
 
-/// Clusters that were restored with the same flags have the same IDs.
+/// Returns whether the clusters have the same flags, but a restore has given them different data.
+fn are_siblings(a: &Visit, b: &Visit) -> bool {
+    ClusterId(a.cluster).is_sibling_of(ClusterId(b.cluster))
+}
+
+/// Clusters that were restored with the same flags can have the same IDs.
 fn is_separate(a: &Visit, b: &Visit) -> bool {
     a.cluster != b.cluster || a.id == b.id
 }
@@ -118,6 +123,10 @@ fn clusters(one: &Visit, other: &Visit) -> String {
     };
     let cause = match outsider::is_misnamed(one, other) {
         true => "; the second was added as a new member, but was started with the first's --name",
+        false if are_siblings(one, other) => {
+            "; they were restored from different data or with different revision flags, or only one \
+             was restored with oxetcd's etcdutl"
+        }
         false => "",
     };
     format!(
@@ -130,6 +139,11 @@ fn clusters(one: &Visit, other: &Visit) -> String {
 
 const KEEP_DATA: &str =
     "keep every data directory, because either side may hold the only copy of some writes";
+
+const RESTORE_ALL: &str = "restore them from one source, with the same tool, --initial-cluster and \
+    --initial-cluster-token\n\
+    - for a snapshot, use --start-revision now on the first member only, and give the others the \
+    number that it prints";
 
 /// Returns the remedy while `serving` has a quorum of several voters. If `b` has one, so has `a`.
 /// It names endpoints, because a copy has the name of its original.
@@ -179,6 +193,16 @@ fn without_quorum(visits: &Visits, a: &Visit, b: &Visit) -> String {
             visits.save(a, "first.db"),
             visits.save(b, "second.db")
         )
+    } else if are_siblings(a, b) && !a.serves {
+        format!(
+            "if other members are running, add them to --endpoints, and run the doctor again\n\
+             if no member serves, and you want the restored data:\n\
+             - stop all members\n\
+             - move their data directories aside, and keep them\n\
+             - {RESTORE_ALL}\n\
+             if you want the data from before the restore instead, start every member on its data \
+             directory from that time"
+        )
     } else if let Some(formed) = [b, a].into_iter().find(|visit| visit.has_formed()) {
         format!(
             "find out why {} has stopped serving, with {}",
@@ -195,12 +219,7 @@ fn without_quorum(visits: &Visits, a: &Visit, b: &Visit) -> String {
 fn form_again(visits: &Visits) -> String {
     let last = match visits.responded.iter().all(Visit::is_blank) {
         true => "start them with the same --initial-cluster and --initial-cluster-token",
-        false => {
-            "restore them from one source, with the same --initial-cluster and \
-             --initial-cluster-token\n\
-             - for a snapshot, use --start-revision now on the first member only, and give the \
-             others the number that it prints"
-        }
+        false => RESTORE_ALL,
     };
     format!(
         "if other members are running, add them to --endpoints, and run the doctor again\n\

@@ -77,6 +77,12 @@ pub(super) fn entries() -> Vec<Entry> {
             )
             .peer(Cause::OtherCluster)
             .remedy_for(
+                "If you have just restored them",
+                "the IDs depend on the restored data, so stop all members, move their data and WAL \
+                 directories aside, and restore each from the same file with the same tool and \
+                 flags",
+            )
+            .remedy_for(
                 "If you have just added it",
                 "stop it, move its data and WAL directories aside, and start it with \
                  `--initial-cluster-state existing`",

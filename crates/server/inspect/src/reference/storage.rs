@@ -112,10 +112,6 @@ pub(super) fn entries() -> Vec<Entry> {
             )
             .remedy("remove this member, and add it again")
             .see("When a member refuses to serve", "operate/refusals.md"),
-        error("it was restored, while ... was not, or from another snapshot")
-            .cause("only this member was restored, and the others have continued with their data")
-            .remedy("remove this member and add it again, or restore all members from one snapshot")
-            .see("When a member refuses to serve", "operate/refusals.md"),
         error("snapshot missing hash but --skip-hash-check=false")
             .cause(
                 "the file was copied from a data directory of etcd, or its download was cut short",

@@ -24,6 +24,7 @@ use backup::revisions;
 use datadir::DataDir;
 use go_flags::{exit::Failure, progress::Step};
 use membership::Membership;
+use repair::rules::restored;
 use restore::{
     copy::Rows,
     create::{self, NewData, NewFiles},
@@ -112,6 +113,17 @@ pub(crate) struct Written {
     /// The revision of the restored cluster.
     pub(crate) start: i64,
     pub(crate) cluster: Membership,
+    /// The token of a cluster of several members.
+    pub(crate) token: Option<Token>,
+}
+
+/// A token, and what else etcd's tool needs to restore a member of the same cluster.
+pub(crate) struct Token {
+    pub(crate) text: String,
+    /// The revision to which that tool adds its `--bump-revision`.
+    pub(crate) last_row: i64,
+    /// Whether the source has alarms, which that tool would keep.
+    pub(crate) has_alarms: bool,
 }
 
 impl Creation {
@@ -185,12 +197,20 @@ impl Creation {
             StartRevision::Now => revisions::above(0, None, now_ms),
             StartRevision::At(revision) => revision,
         });
-        // Members with different start revisions get different cluster IDs, and reject each other.
-        let token = given.map_or(config.token.clone(), |start| format!("{}/{start}", config.token));
-        let cluster = cluster(&Restore { token, ..config.clone() })?;
-        let step = Step::begin("Checking the data");
         let start =
             |latest: i64| given.unwrap_or(latest.saturating_add_unsigned(config.bump_revision));
+
+        let step = Step::begin("Checking the data");
+        let members = Vec::from_iter(cluster(config)?.members().cloned());
+        let state = (members.len() > 1).then(|| create::identify(source, v2)).transpose()?;
+        let token = match (&state, given) {
+            (Some(state), _) => {
+                restored::token(&config.token, &members, state, start(state.revision()))
+            }
+            (None, Some(start)) => format!("{}/{start}", config.token),
+            (None, None) => config.token.clone(),
+        };
+        let cluster = cluster(&Restore { token: token.clone(), ..config.clone() })?;
         let is_raised = given.is_some() || config.bump_revision > 0;
         let data = NewData::check(source, &cluster, is_raised.then_some(start))?;
         drop(step);
@@ -204,7 +224,12 @@ impl Creation {
         given.map_or(Ok(()), |start| check_start(start, data.revision))?;
 
         self.stage(&config.name, &cluster, |files| data.write(files, v2))?;
-        Ok(Written { revision: data.revision, start: start(data.revision), cluster })
+        let token = state.map(|state| Token {
+            text: token,
+            last_row: state.last_row(),
+            has_alarms: data.drops_alarms(),
+        });
+        Ok(Written { revision: data.revision, start: start(data.revision), cluster, token })
     }
 
     /// Puts the staged files in place. The rename fails rather than replace a `member` that has

@@ -6,6 +6,7 @@ use std::path::Path;
 use backend::bbolt::Db;
 use backup::revisions::Choice;
 use go_flags::exit::Failure;
+use go_text::quote::shell_word;
 use restore::{Start, copy::Rows, flags::REPORTER};
 use serde_json::Value;
 
@@ -37,6 +38,7 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
         let written = creation.write(config, source, v2)?;
         log_changes(&written);
         log_places(config, &creation, "restored snapshot");
+        report_token(&written, backend.is_some());
         report_start(config, written.start, backend.is_some() && is_alone);
         Ok(written.revision)
     };
@@ -51,6 +53,29 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     // Unlike a snapshot, a member's own file shows which user the member runs as.
     let is_of_member = backend.is_some() || open::data_dir_of(&config.snapshot).is_some();
     creation.finish(if is_of_member { owner(&config.snapshot) } else { 0 })
+}
+
+/// Says how the other members get the same cluster ID.
+fn report_token(written: &Written, is_backend: bool) {
+    let Some(token) = &written.token else { return };
+    eprintln!(
+        "The cluster ID is {}. Only members that are restored from the same data get that ID.",
+        written.cluster.cluster_id
+    );
+
+    // etcd's tool cannot read a backend.
+    if is_backend {
+        return;
+    }
+    if token.has_alarms {
+        eprintln!("Do not restore any of them with etcd's own tool, which would keep the alarms.");
+        return;
+    }
+    let mut flags = format!("--initial-cluster-token {}", shell_word(&token.text));
+    if written.start > written.revision {
+        flags += &format!(" --bump-revision {} --mark-compacted", written.start - token.last_row);
+    }
+    eprintln!("To restore one of them with etcd's own tool, give it this file and {flags}");
 }
 
 fn report_start(config: &Restore, start: i64, others_must_join: bool) {
@@ -85,7 +110,7 @@ fn log_places(config: &Restore, creation: &Creation, message: &str) {
     console::info(PLACE, message, &fields);
 }
 
-fn log_changes(Written { revision, start, cluster }: &Written) {
+fn log_changes(Written { revision, start, cluster, .. }: &Written) {
     if start > revision {
         let fields = [
             ("latest-revision", (*revision).into()),

@@ -1,5 +1,6 @@
 //! Tests that restore and summarize snapshots of real etcd, and that invalid files are rejected.
 
+mod ids;
 mod interrupted;
 
 use std::{fs, path::Path, time::Duration};
@@ -79,7 +80,8 @@ fn a_restored_database_has_the_content_of_one_that_etcd_restored() {
     })
     .unwrap();
     let db = dir.path().join("data/member/snap/db");
-    assert_eq!(sum(&db), (0x438a5d88, 1066, 63));
+    // etcdutl 3.7.5 was given the token etcd-cluster/1066-f750dcd841c3c31c-5016.
+    assert_eq!(sum(&db), (0x1536c0a2, 1066, 63));
     let hash = hashkv::hash(&db, 0, NOW).unwrap();
     assert_eq!((hash.hash, hash.revision, hash.compact_revision), (3_994_353_842, 1066, 1066));
     let snap = dir.path().join("data/member/snap/0000000000000001-0000000000000002.snap");

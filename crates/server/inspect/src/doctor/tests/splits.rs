@@ -143,6 +143,20 @@ fn members_with_different_start_revisions_are_not_asked_for_what_needs_a_quorum(
 }
 
 #[test]
+fn a_lone_restore_without_a_quorum_can_be_finished_or_given_up() {
+    let text = check("two-clusters", 20, |all| {
+        all.truncate(2);
+        all.iter_mut().for_each(|visit| visit.serves = false);
+        all[0].cluster += 0x1000;
+        all[0].inspection.members.iter_mut().for_each(|member| member.client_urls.clear());
+    });
+    for part in ["only one was restored", "Restore them from one source", "from before the restore"]
+    {
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
 fn a_voter_that_has_never_joined_may_be_running_as_another_cluster() {
     for responding in [1, 2] {
         let mut visits = healthy();

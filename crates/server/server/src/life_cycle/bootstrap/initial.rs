@@ -11,6 +11,7 @@ use api::{
 };
 use membership::{InitialCluster, Member};
 use raft_node::bootstrap_entries;
+use repair::rules::restored;
 
 use super::{Identity, check_learners, urls_of_others};
 use member_runtime::peers::client::PeerClient;
@@ -39,34 +40,43 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     let members = members(settings)?;
     check_learners(settings, members.iter())?;
     let own = members.iter().find(|member| member.name == *settings.config.name());
-    let id = own.context("--initial-cluster does not list this member")?.id;
+    let own = own.context("--initial-cluster does not list this member")?;
 
     let others = urls_of_others(members.iter(), settings.config.name());
     let cluster = membership::cluster_id(members.iter().map(|member| member.id));
-    check_running_members(settings, client, &others, id, cluster).await?;
+    let restored = check_running_members(settings, client, &others, own, cluster).await?;
+    let member = own.id;
+    let identity =
+        restored.unwrap_or(Identity { member, cluster, remotes: Vec::new(), founders: members });
 
+    let Identity { member: id, cluster, .. } = identity;
     tracing::info!("local-member-id" = %id, "cluster-id" = %cluster, "starting local member");
-    Ok(Identity { member: id, cluster, remotes: Vec::new(), founders: members })
+    Ok(identity)
 }
 
-/// Fails if the members at these URLs know that member `id` has run before.
+/// Fails if the members at these URLs know that `own` has run before. If they were restored with
+/// its flags, returns the identity under which it joins them.
 async fn check_running_members(
     settings: &Settings,
     client: &PeerClient,
     urls: &[String],
-    id: MemberId,
+    own: &Member,
     cluster: ClusterId,
-) -> Result<()> {
+) -> Result<Option<Identity>> {
     let mut urls = urls.iter();
     let (url, (running, known)) = loop {
-        let Some(url) = urls.next() else { return Ok(()) };
+        let Some(url) = urls.next() else { return Ok(None) };
         match client.cluster_of(url, PROBE).await {
+            // That member has just joined the restored ones, and has no list yet.
+            Ok((running, known)) if known.is_empty() && running.is_sibling_of(cluster) => {}
             Ok(cluster) => break (url, cluster),
             // The others need not have started yet.
             Err(error) => tracing::debug!(url, %error, "failed to get cluster response"),
         }
     };
 
+    let restored = restored::counterpart(own, cluster, running, &known).map(|it| it.id);
+    let id = restored.unwrap_or(own.id);
     if known.iter().any(|member| member.id == id && !member.client_urls.is_empty()) {
         let solution = format!(
             "{url} reports that this member has run before, but {} has no data, so mount its \
@@ -79,6 +89,10 @@ async fn check_running_members(
         return Err(Explained { error, solution }.into());
     }
 
+    if restored.is_some() {
+        let founders = Vec::new();
+        return Ok(Some(Identity { member: id, cluster: running, remotes: known, founders }));
+    }
     if running != cluster {
         conditions::event!(
             WARN, Start,
@@ -89,7 +103,7 @@ async fn check_running_members(
              join with --initial-cluster-state=new"
         );
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Returns the first entries of the WAL with this metadata, or `None` if the member joins a running

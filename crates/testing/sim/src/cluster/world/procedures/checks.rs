@@ -40,7 +40,7 @@ pub(super) enum Cause {
     /// It is the survivor of a recovery that has never served, while its old cluster does.
     Abandoned,
     Corrupted,
-    /// It is empty among peers that were restored with data, or restored among ones that were not.
+    /// It is empty among peers that were restored with data, or was restored from other data.
     OtherData,
 }
 

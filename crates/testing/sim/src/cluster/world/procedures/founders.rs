@@ -1,10 +1,13 @@
-//! The procedures in which a founder starts under IDs that other members have other data for.
+//! The procedures in which a founder starts with other data than its peers.
 
-use std::{path::Path, sync::Arc};
+use std::{ops::ControlFlow, path::Path, sync::Arc};
 
-use ::repair::rules::{
-    plan::{self, PlanOptions, Refusal},
-    recreate,
+use ::repair::{
+    readers::state::StateId,
+    rules::{
+        plan::{self, PlanOptions, Refusal},
+        recreate, restored,
+    },
 };
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest},
@@ -15,6 +18,7 @@ use api::{
 use apply::{Context, StateMachine};
 use backend::{Backend, mem::MemBackend, schema};
 use member_core::snapshots;
+use membership::Member;
 use prost::Message;
 use raft_node::{bootstrap::BOOTSTRAP_TERM, bootstrap_entries};
 use rand::Rng;
@@ -54,44 +58,49 @@ impl Fleet {
         if self.rng.random_bool(0.3) { self.restore_alone() } else { self.found_beside_restored() }
     }
 
-    /// Restores one member of a serving cluster under its old IDs.
+    /// Restores one member of a restored cluster, at first or again while the others serve.
     fn restore_alone(&mut self) -> Result<(), Failure> {
         // The cluster's own snapshot has fewer writes than the member's, as many, or more.
         let writes = RESTORED_WRITES * self.rng.random_range(0..=2);
         self.note("members are restored alone", writes);
-        for at in FOUNDERS {
-            self.hosts[at].server.volume = Some(self.restored_volume(at, writes)?);
+        let token = self.restored_token(writes)?;
+        let is_late: bool = self.rng.random();
+        let running = &FOUNDERS[usize::from(!is_late)..];
+        for &at in running {
+            self.hosts[at].server.volume = Some(self.restored_volume(at, writes, &token)?);
             self.start(at, &FOUNDERS);
         }
-        self.await_writes(Check::ProcedureEnds, &FOUNDERS)?;
+        if is_late {
+            self.await_writes(Check::ProcedureEnds, running)?;
+            self.move_leader(1)?;
+        }
 
-        // A leader that remembers the member's acknowledgements would make it exit.
-        self.move_leader(1)?;
-        let volume = self.restored_volume(0, RESTORED_WRITES)?;
+        let token = self.restored_token(RESTORED_WRITES)?;
+        let volume = self.restored_volume(0, RESTORED_WRITES, &token)?;
         self.install(0, Some(volume), History::Original);
         self.hosts[0].cause = (writes != RESTORED_WRITES).then_some(Cause::OtherData);
-        self.move_leader(2)?;
-        self.start(0, &FOUNDERS);
-        if self.rng.random() {
-            self.interrupt_founder(0)?;
+        if is_late {
+            // A leader that remembers the member's acknowledgements would make it exit.
+            self.move_leader(2)?;
         }
+        self.start(0, &FOUNDERS);
 
         if writes == RESTORED_WRITES {
             return self.await_writes(Check::ProcedureEnds, &FOUNDERS);
         }
-        self.wait_until(Check::EmptyFounder, "the restored member is marked", |fleet| {
-            fleet.server(0).volume.iter().any(|it| it.notes.outdated.is_some())
-        })?;
+        self.wait_until(Check::EmptyFounder, "it runs", |it| it.server(0).live().is_some())?;
+        self.wait(100)?;
         self.await_writes(Check::ProcedureEnds, &FOUNDERS[1..])
     }
 
-    /// Restores some founders, from a snapshot that may be empty, and starts the others empty.
+    /// Restores some founders as etcd's tool does, from a snapshot that may be empty, and starts
+    /// the others empty.
     fn found_beside_restored(&mut self) -> Result<(), Failure> {
         let (restored, empty) = FOUNDERS.split_at(self.rng.random_range(1..=2));
         let writes = if self.rng.random_bool(0.6) { RESTORED_WRITES } else { 0 };
         self.note("founders are restored", (restored, writes));
         for &at in restored {
-            self.hosts[at].server.volume = Some(self.restored_volume(at, writes)?);
+            self.hosts[at].server.volume = Some(self.restored_volume(at, writes, "")?);
             self.start(at, &FOUNDERS);
         }
 
@@ -118,8 +127,16 @@ impl Fleet {
         })
     }
 
-    fn restored_volume(&self, at: usize, writes: u64) -> Result<Volume, Failure> {
-        let volume = self.first_volume(at, &FOUNDERS, "");
+    /// Returns the token that `etcdutl` derives from a snapshot with this many writes.
+    fn restored_token(&self, writes: u64) -> Result<String, Failure> {
+        let state = identify(&self.first_volume(0, &FOUNDERS, ""), writes);
+        let state = state.map_err(|it| Failure::new(Check::Restart, it))?;
+        let members = FOUNDERS.map(|at| Member::from(&self.hosts[at].peer));
+        Ok(restored::token("", &members, &state, state.revision()))
+    }
+
+    fn restored_volume(&self, at: usize, writes: u64, token: &str) -> Result<Volume, Failure> {
+        let volume = self.first_volume(at, &FOUNDERS, token);
         let disk = restored_disk(&volume, writes, &self.tuning);
         Ok(Volume { disk: Some(disk.map_err(|it| Failure::new(Check::Restart, it))?), ..volume })
     }
@@ -190,9 +207,8 @@ impl Fleet {
     }
 }
 
-/// Returns the disk that a restore leaves. It has the founding entries in a snapshot, and a backend
-/// with this many earlier writes.
-fn restored_disk(volume: &Volume, writes: u64, tuning: &Tuning) -> Checked<Disk> {
+/// Returns a backend with this many writes and then the founding entries, and its state machine.
+fn restored_backend(volume: &Volume, writes: u64) -> Checked<(MemBackend, StateMachine)> {
     let backend = MemBackend::new();
     let config = apply::Config::new(MemberId(volume.member), ClusterId(volume.cluster));
     let (mut machine, _) = StateMachine::open(Arc::new(backend.clone()), config)?;
@@ -206,9 +222,29 @@ fn restored_disk(volume: &Volume, writes: u64, tuning: &Tuning) -> Checked<Disk>
     for (index, entry) in (1..).zip((0..writes).map(|_| write.clone()).chain(founding)) {
         ops.extend(machine.apply(&Entry { index, ..entry }, context)?.ops);
     }
-    let at = (RaftIndex(state.commit), BOOTSTRAP_TERM);
-    ops.extend(schema::meta::put_consistent(at.0, at.1));
+    ops.extend(schema::meta::put_consistent(RaftIndex(state.commit), BOOTSTRAP_TERM));
     backend.commit(&ops)?;
+    Ok((backend, machine))
+}
+
+fn identify(volume: &Volume, writes: u64) -> Checked<StateId> {
+    let (backend, _) = restored_backend(volume, writes)?;
+    let mut state = StateId::default();
+    for bucket in StateId::BUCKETS {
+        backend.read()?.scan(bucket, b"", &mut |key, value| {
+            state.add(bucket, key, value);
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(state)
+}
+
+/// Returns the disk that a restore leaves. It has the founding entries in a snapshot, and a backend
+/// with this many earlier writes.
+fn restored_disk(volume: &Volume, writes: u64, tuning: &Tuning) -> Checked<Disk> {
+    let (backend, machine) = restored_backend(volume, writes)?;
+    let (state, _) = bootstrap_entries(&volume.founders);
+    let at = (RaftIndex(state.commit), BOOTSTRAP_TERM);
 
     let disk = Disk { store: Store::Memory(backend), ..Disk::in_memory() };
     disk.fs.create_dir_all(&snap_dir())?;
