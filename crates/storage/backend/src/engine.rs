@@ -16,7 +16,8 @@
 //! - Keys longer than LMDB's limit of 511 bytes (`long`) and the pieces of large values (`pieces`)
 //!   have their own databases.
 //! - Values in the `key` bucket may be compressed (`compressed`), which is transparent to readers.
-//! - Every commit also updates the logical size, which the quota counts (`logical`).
+//! - Every commit also updates the logical size, which the quota counts (`logical`), and the sum of
+//!   the rows, which proves that a copy of the file is not torn (`sum`).
 //! - Each bucket exists in two generations, and a record names the active one. The other is empty,
 //!   or is being filled by [`Backend::replace`].
 //! - A defragmentation replaces the file with a copy (`defragment`). A read transaction keeps using
@@ -51,7 +52,7 @@ pub use pages::{LostMeta, can_salvage, check_pages, has_intact_outline, salvage}
 pub use place::hold;
 pub(crate) use readers::DB_TABLE_NAME;
 pub use signals::explain_signals;
-pub use store::{file::LmdbOptions, readable::copy_readable};
+pub use store::{file::LmdbOptions, readable::copy_readable, reader::BackendFile};
 
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::{Backend, Bucket, Error, Op, ReadTx, mem::MemBackend};
 
-pub use import::{Import, import, import_v2, key_value};
+pub use import::{Import, import, import_v2, key_value, revision_record};
 pub use stream::Stream;
 
 /// The size of every chunk except the last, as in etcd's `Maintenance.Snapshot`.

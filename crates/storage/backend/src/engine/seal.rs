@@ -76,7 +76,7 @@ impl Seals {
 
 /// The last revision key whose rows have no checksum, in a backend that was upgraded from format 1.
 #[derive(Clone, Default)]
-pub(super) struct UnsealedUpTo(Option<Vec<u8>>);
+pub(super) struct UnsealedUpTo(pub(super) Option<Vec<u8>>);
 
 impl UnsealedUpTo {
     pub(super) fn read(

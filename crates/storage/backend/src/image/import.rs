@@ -100,17 +100,23 @@ pub(super) fn revision_row(
         return Err(corrupt("duplicate revision"));
     }
     *newest = Some(revision);
-    let record = if deleted {
-        revision::Record { key: &kv.key, create_revision: 0, version: 0, lease: 0 }
-    } else {
-        revision::Record {
-            key: &kv.key,
-            create_revision: kv.create_revision,
-            version: kv.version,
-            lease: kv.lease,
-        }
-    };
-    Ok(revision::put(stored, &record))
+    Ok(revision::put(stored, &record_of(&kv, deleted)))
+}
+
+/// Derives the value of the `revision` bucket from a row of the `key` bucket.
+pub fn revision_record(stored: &[u8], value: &Bytes) -> Result<Bytes, Error> {
+    let (_, deleted, kv) = key_value(stored, value)?;
+    Ok(record_of(&kv, deleted).encode())
+}
+
+fn record_of(kv: &KeyValue, deleted: bool) -> revision::Record<'_> {
+    let number = |number: i64| if deleted { 0 } else { number };
+    revision::Record {
+        key: &kv.key,
+        create_revision: number(kv.create_revision),
+        version: number(kv.version),
+        lease: number(kv.lease),
+    }
 }
 
 /// Decodes a row of the `key` bucket into its revision, whether it is a tombstone, and the

@@ -30,20 +30,24 @@ pub(super) fn raise(
     Ok(())
 }
 
+/// Refuses a format that this version cannot read.
+pub(super) fn check_number(format: &[u8]) -> Result<(), Error> {
+    match format {
+        [FORMAT..=FORMAT_COMPRESSED] => Ok(()),
+        other => Err(Error::Engine(format!(
+            "the backend has format {other:?}, but this release supports only formats up to \
+             {FORMAT_COMPRESSED}; run the release that wrote it, or remove the member and add it \
+             again with an empty data directory"
+        ))),
+    }
+}
+
 /// Gives a new backend its format number, and refuses a format that this version cannot read.
 pub(super) fn check(backend: &DataFile) -> Result<(), Error> {
     let map = backend.map()?;
     let txn = backend.read_txn(&map)?;
-    match backend.state.get(&txn, FORMAT_KEY).map_err(engine)? {
-        Some([FORMAT..=FORMAT_COMPRESSED]) => return Ok(()),
-        Some(other) => {
-            return Err(Error::Engine(format!(
-                "the backend has format {other:?}, but this release supports only formats up to \
-                 {FORMAT_COMPRESSED}; run the release that wrote it, or remove the member and \
-                 add it again with an empty data directory"
-            )));
-        }
-        None => {}
+    if let Some(format) = backend.state.get(&txn, FORMAT_KEY).map_err(engine)? {
+        return check_number(format);
     }
 
     for bucket in backend.generations.iter().flatten() {

@@ -20,6 +20,7 @@ impl LmdbRead {
 
         self.check_long_keys()?;
         self.check_logical_size()?;
+        self.check_sum()?;
         self.check_encodings()
     }
 
@@ -46,6 +47,18 @@ impl LmdbRead {
 
         let recorded = self.file.logical_size(&self.txn, self.generation)?;
         ensure!(recorded == Some(size), "the logical size is that of the rows", recorded, size);
+        Ok(())
+    }
+
+    fn check_sum(&self) -> Checked {
+        let recorded = self.file.totals(&self.txn, self.generation)?.and_then(|it| it.sum);
+        let sum = self.add_up_terms(Bucket::Key)?;
+        ensure!(
+            recorded.is_none() || recorded == sum,
+            "the sum is that of the rows",
+            recorded,
+            sum
+        );
         Ok(())
     }
 
@@ -111,6 +124,15 @@ mod tests {
             Stored { file, _dir: dir }
         }
 
+        fn record(&self, change: fn(&mut logical::Totals)) {
+            let changed = self.file.write(|txn| {
+                let mut totals = self.file.totals(txn, 0)?.unwrap();
+                change(&mut totals);
+                self.file.set_totals(txn, 0, totals)
+            });
+            changed.unwrap();
+        }
+
         fn plant(&self, database: Database<Bytes, Bytes>, key: &[u8]) {
             self.file.write(|txn| database.put(txn, key, &[FORMAT])).unwrap();
         }
@@ -126,8 +148,9 @@ mod tests {
                 ("a long key is under its hash", |it| it.plant(it.file.long[0], b"\0a")),
                 ("what was written can be read", |it| it.plant(it.file.buckets(0)[0], b"a")),
                 ("the logical size is that of the rows", |it| {
-                    it.file.write(|txn| it.file.set_logical_size(txn, 0, 77)).unwrap();
+                    it.record(|totals| totals.size += 1);
                 }),
+                ("the sum is that of the rows", |it| it.record(|totals| totals.sum = Some(77))),
                 ("the format covers every row", |it| it.plant(it.file.state, FORMAT_KEY)),
                 ("every piece belongs to a row", |it| it.plant(it.file.pieces[0], b"a")),
             ],

@@ -1,25 +1,28 @@
-//! Tracks the logical size of the backend, which is what the quota counts.
+//! Tracks the logical size of the backend, which is what the quota counts, and the sum of its rows
+//! (`sum`).
 //!
 //! The logical size is the sum, over all rows, of the key, the uncompressed value and bbolt's
 //! header for an element. etcd cannot store the same rows in less. It does not depend on the page
 //! size, on compression or on the order of writes, so all members at one index have the same size.
 //!
-//! Each commit updates the size in the same transaction as the rows. Builds without the logical
-//! size do not, and the next start notices that and recounts:
-//! - One that knows format 4 keeps a count of its own, of another length, under the same key. It
-//!   finds ours invalid and overwrites it.
+//! Each commit updates both in the same transaction as the rows. Builds without them do not, and
+//! the next start notices that and recounts:
+//! - One that knows format 4 keeps a record of another length under the same key. It finds ours
+//!   invalid and overwrites it, so no outdated sum remains. The size in such a record is used if it
+//!   has a stamp.
 //! - One for formats up to 3 leaves the record alone, but changes the consistent index or the
 //!   number of revisions, which the record's stamp covers.
 //!
 //! A row that is corrupt when it is deleted is subtracted with its uncompressed length if the rest
 //! of it still shows that. Otherwise its stored length counts, unless that is longer than the file.
-//! A size that would become negative is discarded.
+//! A size that would become negative is discarded. So is the sum if a row that cannot be verified
+//! is deleted, because the term that it once added is unknown.
 
-use std::sync::Arc;
+use std::{ops::AddAssign, sync::Arc};
 
 use heed::{RoTxn, RwTxn, WithoutTls};
 
-use super::{DataFile, LONG, LmdbRead, long, pieces::Head};
+use super::{DataFile, LONG, LmdbRead, long, pieces::Head, sum};
 use crate::{
     Bucket, Error,
     backend::ELEMENT_BYTES,
@@ -48,19 +51,78 @@ pub(super) fn of_row(bucket: Bucket, key_bytes: usize, value_bytes: usize) -> u6
     if is_counted(bucket) { ELEMENT_BYTES + key_bytes as u64 + value_bytes as u64 } else { 0 }
 }
 
+/// The logical size and the sum of some rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Totals {
+    pub(super) size: u64,
+    /// `None` if it is unknown.
+    pub(super) sum: Option<u64>,
+}
+
+impl Default for Totals {
+    fn default() -> Totals {
+        Totals { size: 0, sum: Some(0) }
+    }
+}
+
+impl AddAssign for Totals {
+    fn add_assign(&mut self, other: Totals) {
+        self.size = self.size.saturating_add(other.size);
+        self.sum = self.sum.zip(other.sum).map(|(own, other)| own.wrapping_add(other));
+    }
+}
+
+impl Totals {
+    /// Returns `None` if the size would become negative.
+    pub(super) fn changed(mut self, added: Totals, removed: Totals) -> Option<Totals> {
+        self += added;
+        let sum = self.sum.zip(removed.sum).map(|(own, removed)| own.wrapping_sub(removed));
+        Some(Totals { size: self.size.checked_sub(removed.size)?, sum })
+    }
+}
+
+/// The number of revisions and the consistent index. Every write changes at least one of them.
+type Stamp = [[u8; 8]; 2];
+
+/// The totals of a generation as they are stored: the size, the stamp, and the sum if it is known.
+pub(super) struct Record {
+    pub(super) totals: Totals,
+    stamp: Stamp,
+}
+
+impl Record {
+    pub(super) fn decode(record: &[u8]) -> Option<Record> {
+        let ([size, revisions, index, sum @ ..], []) = record.as_chunks() else { return None };
+        let sum = sum.first().map(|sum| u64::from_le_bytes(*sum));
+        let totals = Totals { size: u64::from_le_bytes(*size), sum };
+        Some(Record { totals, stamp: [*revisions, *index] })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let Totals { size, sum } = self.totals;
+        let words = [size.to_le_bytes()].into_iter().chain(self.stamp);
+        words.chain(sum.map(u64::to_le_bytes)).flatten().collect()
+    }
+}
+
 impl DataFile {
-    /// Returns the logical size of a stored row. A row of format 1 is not `sealed` with a checksum.
+    /// Returns the totals of a stored row. A row of format 1 is not `sealed` with a checksum.
     /// The transaction has added `unwritten` bytes, which the file may not contain yet.
-    pub(super) fn logical_size_of(
+    pub(super) fn totals_of(
         &self,
         bucket: Bucket,
         key: &[u8],
         row: &[u8],
         sealed: bool,
         unwritten: u64,
-    ) -> u64 {
+    ) -> Totals {
+        let totals = |value_bytes, is_intact: bool| Totals {
+            size: of_row(bucket, key.len(), value_bytes),
+            sum: (is_intact || !is_counted(bucket))
+                .then(|| sum::term(&self.seals, bucket, key, row)),
+        };
         if !sealed {
-            return of_row(bucket, key.len(), row.len());
+            return totals(row.len(), true);
         }
 
         let stored = row.len().saturating_sub(SEAL_BYTES);
@@ -69,17 +131,18 @@ impl DataFile {
         if stored > WHOLE_BYTES_MAX {
             let fits =
                 self.data.metadata().is_ok_and(|file| stored as u64 <= file.len() + unwritten);
-            return of_row(bucket, key.len(), if fits { stored } else { WHOLE_BYTES_MAX });
+            return totals(if fits { stored } else { WHOLE_BYTES_MAX }, false);
         }
 
-        let length = match self.seals.open_encoded(bucket, key, row) {
-            Some((_, Encoding::Plain)) => None,
-            Some((value, Encoding::Compressed)) => lz4::length(value),
-            None => Head::open(&self.seals, bucket, key, row)
-                .map(Head::value_bytes)
-                .or_else(|| self.uncompressed_length_of_corrupt(bucket, key, row)),
+        let (length, is_intact) = match self.seals.open_encoded(bucket, key, row) {
+            Some((_, Encoding::Plain)) => (None, true),
+            Some((value, Encoding::Compressed)) => (lz4::length(value), true),
+            None => match Head::open(&self.seals, bucket, key, row) {
+                Some(head) => (Some(head.value_bytes()), true),
+                None => (self.uncompressed_length_of_corrupt(bucket, key, row), false),
+            },
         };
-        of_row(bucket, key.len(), length.unwrap_or(stored))
+        totals(length.unwrap_or(stored), is_intact)
     }
 
     /// Returns the length that the value of a corrupt row had, if it was compressed. Such a value
@@ -102,39 +165,45 @@ impl DataFile {
         (value[0] != KEY_TAG || implied == Some(stated)).then_some(stated)
     }
 
-    /// Reads the logical size of a generation. Returns `None` if the record is missing, corrupt or
-    /// stale.
+    /// Reads the totals of a generation. Returns `None` if the record is missing, corrupt or stale.
+    pub(super) fn totals(
+        &self,
+        txn: &RoTxn<'_, WithoutTls>,
+        generation: usize,
+    ) -> Result<Option<Totals>, heed::Error> {
+        let key = KEYS[generation];
+        let record =
+            self.state.get(txn, key)?.and_then(|row| self.seals.open(Bucket::Key, key, row));
+        let Some(Record { totals, stamp }) = record.and_then(Record::decode) else {
+            return Ok(None);
+        };
+        Ok((stamp == self.stamp(txn, generation)?).then_some(totals))
+    }
+
     pub(super) fn logical_size(
         &self,
         txn: &RoTxn<'_, WithoutTls>,
         generation: usize,
     ) -> Result<Option<u64>, heed::Error> {
-        let key = KEYS[generation];
-        let record =
-            self.state.get(txn, key)?.and_then(|row| self.seals.open(Bucket::Key, key, row));
-        let Some((size, stamp)) = record.and_then(<[u8]>::split_first_chunk) else {
-            return Ok(None);
-        };
-        Ok((stamp == self.stamp(txn, generation)?).then_some(u64::from_le_bytes(*size)))
+        Ok(self.totals(txn, generation)?.map(|totals| totals.size))
     }
 
-    /// Records the logical size of a generation. Call it after the transaction's last change to a
-    /// row.
-    pub(super) fn set_logical_size(
+    /// Records the totals of a generation. Call it after the transaction's last change to a row.
+    pub(super) fn set_totals(
         &self,
         txn: &mut RwTxn<'_>,
         generation: usize,
-        size: u64,
+        totals: Totals,
     ) -> Result<(), heed::Error> {
-        let record = [&size.to_le_bytes()[..], &self.stamp(txn, generation)?].concat();
+        let record = Record { totals, stamp: self.stamp(txn, generation)? };
         let key = KEYS[generation];
         let mut row = Vec::new();
-        self.seals.seal(Bucket::Key, key, &record, &mut row);
+        self.seals.seal(Bucket::Key, key, &record.encode(), &mut row);
         self.state.put(txn, key, &row)
     }
 
     /// Deletes the record of a generation, so that the next start recounts.
-    pub(super) fn forget_logical_size(
+    pub(super) fn forget_totals(
         &self,
         txn: &mut RwTxn<'_>,
         generation: usize,
@@ -142,32 +211,28 @@ impl DataFile {
         self.state.delete(txn, KEYS[generation]).map(drop)
     }
 
-    /// Returns the number of revisions and the consistent index. Every write changes at least one
-    /// of them.
-    fn stamp(
-        &self,
-        txn: &RoTxn<'_, WithoutTls>,
-        generation: usize,
-    ) -> Result<Vec<u8>, heed::Error> {
+    fn stamp(&self, txn: &RoTxn<'_, WithoutTls>, generation: usize) -> Result<Stamp, heed::Error> {
         let buckets = &self.generations[generation];
-        let mut stamp = buckets[Bucket::Key as usize].len(txn)?.to_le_bytes().to_vec();
+        let revisions = buckets[Bucket::Key as usize].len(txn)?.to_le_bytes();
         let index = buckets[Bucket::Meta as usize].get(txn, CONSISTENT_INDEX.as_bytes())?;
-        stamp.extend(index.unwrap_or_default().iter().take(size_of::<u64>()));
-        Ok(stamp)
+        Ok([revisions, index.and_then(<[u8]>::first_chunk).copied().unwrap_or_default()])
     }
 
-    /// Computes the logical size from the rows unless the record is valid. The file is not shared
-    /// yet.
+    /// Computes from the rows what the record lacks. The file is not shared yet.
     pub(super) fn recount_if_stale(self: &Arc<Self>) -> Result<(), Error> {
         let view = self.view()?;
         let active = view.generation;
         // The backend must open even if it has a corrupt page or the disk is full. Reads and
         // commits report those, and the next start tries again.
-        if let Ok(None) = self.logical_size(&view.txn, active)
-            && let Ok(size) = view.add_up_rows()
+        if let Ok(recorded) = self.totals(&view.txn, active)
+            && recorded.is_none_or(|recorded| recorded.sum.is_none())
+            && let Ok(size) = recorded.map_or_else(|| view.add_up_rows(), |it| Ok(it.size))
         {
+            let totals = Totals { size, sum: view.add_up_terms(Bucket::Revision).ok().flatten() };
             drop(view);
-            let _retried_at_startup = self.write(|txn| self.set_logical_size(txn, active, size));
+            if recorded != Some(totals) {
+                let _retried_at_startup = self.write(|txn| self.set_totals(txn, active, totals));
+            }
         }
         Ok(())
     }
@@ -184,8 +249,7 @@ impl LmdbRead {
                 ahead.reach(key);
                 self.note_scanned(key);
                 self.note_scanned(row);
-                size +=
-                    self.file.logical_size_of(bucket, key, row, !self.plain.has(bucket, key), 0);
+                size += self.file.totals_of(bucket, key, row, !self.plain.has(bucket, key), 0).size;
                 if size - forgotten >= FORGET_BYTES {
                     forgotten = size;
                     self.forget_pages();

@@ -9,8 +9,14 @@ use std::borrow::Cow;
 use heed::RwTxn;
 use sha2::{Digest, Sha256};
 
-use super::{DataFile, LONG, LmdbRead, logical};
-use crate::{Bucket, Error, Op, engine::seal::SEAL_BYTES};
+use super::{
+    DataFile, LONG, LmdbRead,
+    logical::{self, Totals},
+};
+use crate::{
+    Bucket, Error, Op,
+    engine::{limits::WHOLE_BYTES_MAX, seal::SEAL_BYTES},
+};
 
 /// The longest key that LMDB accepts.
 pub(super) const SHORT_BYTES_MAX: usize = thresholds::LMDB_KEY_BYTES_MAX;
@@ -55,27 +61,34 @@ pub(super) fn logical_size_of(bucket: Bucket, row: &[u8]) -> u64 {
 }
 
 impl DataFile {
-    /// Applies a change to a row with a long key. Returns the logical size of the previous row.
+    /// Applies a change to a row with a long key. Returns the totals of the new and the previous
+    /// row.
     pub(super) fn apply_long(
         &self,
         txn: &mut RwTxn<'_>,
         to: usize,
         op: &Op,
-    ) -> Result<u64, heed::Error> {
+    ) -> Result<[Totals; 2], heed::Error> {
         let bucket = op.bucket();
         let key = op.key();
         debug_assert!(is_long(key), "a short key is stored in its bucket");
         let lmdb_key = lmdb_key(bucket, key);
-        let previous =
-            self.long[to].get(txn, &lmdb_key)?.map_or(0, |row| logical_size_of(bucket, row));
+        let totals_of = |row: &[u8], is_readable: bool| Totals {
+            size: logical_size_of(bucket, row),
+            sum: is_readable.then(|| self.term_of_long(bucket, row)).flatten(),
+        };
+        // A much longer row may have a corrupt length, which reaches beyond the file.
+        let previous = self.long[to].get(txn, &lmdb_key)?.map_or(Totals::default(), |row| {
+            totals_of(row, row.len() <= key.len() + WHOLE_BYTES_MAX)
+        });
         let Op::Put { value, .. } = op else {
-            return self.long[to].delete(txn, &lmdb_key).map(|_| previous);
+            return self.long[to].delete(txn, &lmdb_key).map(|_| [Totals::default(), previous]);
         };
         let mut sealed = Vec::new();
         self.seals.seal(bucket, key, value, &mut sealed);
         let length = u32::try_from(key.len()).expect("the length of a key was checked");
         let row = [&length.to_be_bytes()[..], key, &sealed].concat();
-        self.long[to].put(txn, &lmdb_key, &row).map(|()| previous)
+        self.long[to].put(txn, &lmdb_key, &row).map(|()| [totals_of(&row, true), previous])
     }
 }
 

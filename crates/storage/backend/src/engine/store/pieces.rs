@@ -76,6 +76,21 @@ impl Head {
         (if self.uncompressed > 0 { self.uncompressed } else { self.bytes }) as usize
     }
 
+    /// Returns the value that the `joined` pieces hold, unless they are corrupt.
+    pub(super) fn unpack(
+        self,
+        seals: &Seals,
+        bucket: Bucket,
+        key: &[u8],
+        joined: Vec<u8>,
+    ) -> Option<Vec<u8>> {
+        let is_intact = seals.checksum(bucket, key, &joined) == self.checksum;
+        if joined.len() != self.bytes as usize || !is_intact {
+            return None;
+        }
+        if self.uncompressed > 0 { lz4::decompress(&joined) } else { Some(joined) }
+    }
+
     /// Encodes the head as a row.
     pub(in crate::engine) fn seal(
         self,
@@ -143,7 +158,7 @@ fn pieces_of<'t>(
 }
 
 /// Whether a key in the range of a row's pieces, which begins at `first`, is that of another row.
-fn is_foreign(lmdb_key: &[u8], first: &[u8]) -> bool {
+pub(super) fn is_foreign(lmdb_key: &[u8], first: &[u8]) -> bool {
     lmdb_key.len() != first.len() && !is_on(Mutant::PiecesOfLongerKeys)
 }
 
@@ -244,11 +259,7 @@ impl LmdbRead {
             }
             value.extend_from_slice(piece);
         }
-        let is_intact = self.file.seals.checksum(bucket, key, &value) == head.checksum;
-        if value.len() != bytes || !is_intact {
-            return Ok(None);
-        }
-        Ok(if head.uncompressed > 0 { lz4::decompress(&value) } else { Some(value) })
+        Ok(head.unpack(&self.file.seals, bucket, key, value))
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
     engine::{error::engine, seal::UnsealedUpTo},
 };
 
-use super::{ACTIVE, DataFile};
+use super::{ACTIVE, DataFile, logical::Totals};
 
 /// A transaction is committed once it has this many bytes of keys and values.
 const BATCH_BYTES: usize = thresholds::REPLACE_BATCH_BYTES;
@@ -103,7 +103,7 @@ impl DataFile {
         self.with_readahead(|| {
             self.databases(generation).try_for_each(|bucket| bucket.clear(txn))
         })?;
-        self.set_logical_size(txn, generation, 0)
+        self.set_totals(txn, generation, Totals::default())
     }
 
     fn fill(

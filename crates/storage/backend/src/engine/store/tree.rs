@@ -97,10 +97,7 @@ impl<'t> Tree<'t> {
 
     /// Returns the pages of a value that does not fit into its leaf.
     pub(super) fn overflow(&self, entry: Entry<'_>) -> Option<Extent> {
-        if u16_at(entry.header, 4) & IS_OVERFLOW == 0 {
-            return None;
-        }
-        let first = u64::from_le_bytes(*entry.rest.first_chunk()?);
+        let first = entry.first_overflow_page()?;
         self.pages(first, HEADER + entry.value_bytes().min(VALUE_BYTES_MAX))
     }
 
@@ -130,20 +127,12 @@ impl<'t> Tree<'t> {
     /// Reads a page of a level, where the leaves have level 1. This waits if the page is not in
     /// memory.
     pub(super) fn node(&self, page: u64, level: usize) -> Option<Node<'t>> {
-        let bytes = self.view.page(&self.extent(page)?)?;
-        let kind = if level == 1 { LEAF } else { BRANCH };
-        let offsets = bytes.get(HEADER..u16_at(bytes, OFFSETS_END).into())?.as_chunks().0;
-        (u16_at(bytes, KIND) & (BRANCH | LEAF) == kind).then_some(Node { bytes, offsets })
+        Node::of(self.view.page(&self.extent(page)?)?, level)
     }
 
     /// Works like [`Tree::node`], and verifies the page's header and the places of its entries.
     pub(super) fn checked_node(&self, page: u64, level: usize) -> Option<Node<'t>> {
-        self.node(page, level).filter(|Node { bytes, .. }| {
-            level > 0
-                && u64_at(bytes, 0) == page
-                && matches!(u16_at(bytes, KIND), BRANCH | LEAF)
-                && is_packed(bytes)
-        })
+        Node::checked(self.view.page(&self.extent(page)?)?, page, level)
     }
 }
 
@@ -156,6 +145,22 @@ pub(super) struct Node<'t> {
 }
 
 impl<'t> Node<'t> {
+    fn of(bytes: &'t [u8], level: usize) -> Option<Node<'t>> {
+        let kind = if level == 1 { LEAF } else { BRANCH };
+        let offsets = bytes.get(HEADER..u16_at(bytes, OFFSETS_END).into())?.as_chunks().0;
+        (u16_at(bytes, KIND) & (BRANCH | LEAF) == kind).then_some(Node { bytes, offsets })
+    }
+
+    /// Returns `None` unless `bytes` are a valid page with this number and level.
+    pub(super) fn checked(bytes: &'t [u8], page: u64, level: usize) -> Option<Node<'t>> {
+        Node::of(bytes, level).filter(|_| {
+            level > 0
+                && u64_at(bytes, 0) == page
+                && matches!(u16_at(bytes, KIND), BRANCH | LEAF)
+                && is_packed(bytes)
+        })
+    }
+
     /// Skips the rows before `key`, or the children that have only such rows.
     pub(super) fn seek(mut self, key: &[u8]) -> Node<'t> {
         let key_at = |offset: &[u8; 2]| self.entry(*offset).map(|entry| entry.key);
@@ -213,13 +218,20 @@ impl<'t> Iterator for Node<'t> {
 pub(super) struct Entry<'t> {
     header: &'t [u8; ENTRY],
     pub(super) key: &'t [u8],
-    rest: &'t [u8],
+    /// The page from the end of the key on.
+    pub(super) rest: &'t [u8],
 }
 
 impl Entry<'_> {
     /// Returns the page to which the entry of a branch points.
     pub(super) fn child(self) -> u64 {
         u64::from(u32_at(self.header, 0)) | u64::from(u16_at(self.header, 4)) << 32
+    }
+
+    /// Returns the page on which the value of a leaf's entry begins, unless that is the leaf.
+    pub(super) fn first_overflow_page(self) -> Option<u64> {
+        let first = self.rest.first_chunk().filter(|_| u16_at(self.header, 4) & IS_OVERFLOW != 0);
+        first.map(|first| u64::from_le_bytes(*first))
     }
 
     /// Returns the space that the entry of a leaf takes there, with its offset.

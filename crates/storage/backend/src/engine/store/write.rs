@@ -5,9 +5,12 @@ use std::sync::{Arc, atomic::Ordering};
 use heed::{MdbError, RwTxn};
 
 use super::{
-    DataFile, format, logical, long,
+    DataFile, format,
+    logical::{self, Totals},
+    long,
     pieces::{self, Head, append},
     space::write_error,
+    sum,
 };
 use crate::{
     Bucket, Error, Op, Provenance,
@@ -39,10 +42,10 @@ pub(super) fn in_order(ops: &[Op]) -> Vec<&Op> {
 struct Writing {
     generation: usize,
     plain: UnsealedUpTo,
-    /// The logical size of the new rows.
-    added: u64,
-    /// The logical size of the rows that were overwritten or deleted.
-    removed: u64,
+    /// The totals of the new rows.
+    added: Totals,
+    /// The totals of the rows that were overwritten or deleted.
+    removed: Totals,
     /// The bytes that compression has saved.
     shortened: usize,
     row: Vec<u8>,
@@ -125,7 +128,7 @@ impl DataFile {
         ops: impl IntoIterator<Item = &'o Op>,
     ) -> Result<usize, heed::Error> {
         let plain = UnsealedUpTo::read(self.state, txn, to)?;
-        let before = self.logical_size(txn, to)?;
+        let before = self.totals(txn, to)?;
         let mut writing = Writing { generation: to, plain, ..Writing::default() };
         for op in ops.into_iter().flat_map(Op::rows) {
             self.apply_row(txn, &mut writing, &op)?;
@@ -136,10 +139,10 @@ impl DataFile {
             format::raise(self.state, txn, format::FORMAT_COMPRESSED)?;
         }
 
-        // An invalid size stays invalid until the next start: a commit must not wait for a recount.
-        match before.and_then(|before| before.saturating_add(added).checked_sub(removed)) {
-            Some(size) => self.set_logical_size(txn, to, size)?,
-            None => self.forget_logical_size(txn, to)?,
+        // Invalid totals stay invalid until the next start: a commit must not wait for a recount.
+        match before.and_then(|before| before.changed(added, removed)) {
+            Some(totals) => self.set_totals(txn, to, totals)?,
+            None => self.forget_totals(txn, to)?,
         }
         Ok(shortened)
     }
@@ -153,12 +156,10 @@ impl DataFile {
         let to = writing.generation;
         let bucket = op.bucket();
         let key = &op.key()[..];
-        if let Op::Put { value, .. } = op {
-            writing.added += logical::of_row(bucket, key.len(), value.len());
-        }
-
         if long::is_long(key) {
-            writing.removed += self.apply_long(txn, to, op)?;
+            let [added, removed] = self.apply_long(txn, to, op)?;
+            writing.added += added;
+            writing.removed += removed;
             return Ok(());
         }
 
@@ -168,10 +169,13 @@ impl DataFile {
         }
 
         // This is a deletion, or a row of format 1, which is stored as it is.
-        writing.removed += self.retire(txn, to, (bucket, key), sealed, writing.added)?;
+        writing.removed += self.retire(txn, to, (bucket, key), sealed, writing.added.size)?;
         let database = self.generations[to][bucket as usize];
         match op.value() {
-            Some(value) => database.put(txn, key, value),
+            Some(value) => {
+                writing.added += self.totals_of_new((bucket, key, value), value);
+                database.put(txn, key, value)
+            }
             None => database.delete(txn, key).map(drop),
         }
     }
@@ -199,11 +203,13 @@ impl DataFile {
             self.seals.seal_encoded(bucket, key, stored, row);
         }
 
+        writing.added += self.totals_of_new((bucket, key, value), row);
+
         // A row that can be appended replaces none, which saves looking for that.
         let to = writing.generation;
         let database = self.generations[to][bucket as usize];
         if !bucket.is_append_only() || !append(database, txn, key, row)? {
-            writing.removed += self.retire(txn, to, (bucket, key), true, writing.added)?;
+            writing.removed += self.retire(txn, to, (bucket, key), true, writing.added.size)?;
             database.put(txn, key, row)?;
         }
 
@@ -213,8 +219,14 @@ impl DataFile {
         Ok(())
     }
 
+    /// Returns the totals of a value that is stored as `row`.
+    fn totals_of_new(&self, (bucket, key, value): (Bucket, &[u8], &[u8]), row: &[u8]) -> Totals {
+        let size = logical::of_row(bucket, key.len(), value.len());
+        Totals { size, sum: Some(sum::term(&self.seals, bucket, key, row)) }
+    }
+
     /// Deletes the pieces of a row that is about to be overwritten or deleted. Returns the row's
-    /// logical size, which is 0 if there is no such row.
+    /// totals, which are 0 if there is no such row.
     fn retire(
         &self,
         txn: &mut RwTxn<'_>,
@@ -222,15 +234,17 @@ impl DataFile {
         (bucket, key): (Bucket, &[u8]),
         sealed: bool,
         unwritten: u64,
-    ) -> Result<u64, heed::Error> {
+    ) -> Result<Totals, heed::Error> {
         if !logical::is_counted(bucket) && self.pieces[to].is_empty(txn)? {
-            return Ok(0);
+            return Ok(Totals::default());
         }
-        let Some(row) = self.generations[to][bucket as usize].get(txn, key)? else { return Ok(0) };
-        let size = self.logical_size_of(bucket, key, row, sealed, unwritten);
+        let Some(row) = self.generations[to][bucket as usize].get(txn, key)? else {
+            return Ok(Totals::default());
+        };
+        let totals = self.totals_of(bucket, key, row, sealed, unwritten);
         if sealed && Head::open(&self.seals, bucket, key, row).is_some() {
             self.delete_pieces(txn, to, (bucket, key))?;
         }
-        Ok(size)
+        Ok(totals)
     }
 }

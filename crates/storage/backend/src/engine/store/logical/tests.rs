@@ -9,7 +9,7 @@ use api::{
 use bytes::Bytes;
 use prost::Message;
 
-use super::KEYS;
+use super::{KEYS, Totals};
 use crate::{
     Backend, Bucket, Defragmented, Op, Size,
     engine::{LmdbBackend, LmdbOptions},
@@ -20,6 +20,8 @@ use crate::{
         revision::{self, Record},
     },
 };
+
+const WRONG: Totals = Totals { size: 77, sum: None };
 
 struct Random(u64);
 
@@ -138,8 +140,7 @@ fn a_start_recounts_only_after_another_release_or_corruption() {
     let after = |change: &dyn Fn(&super::DataFile, &mut heed::RwTxn<'_>) -> heed::Result<()>| {
         let backend = open(dir.path(), true);
         let file = backend.file();
-        file.write(|txn| file.set_logical_size(txn, 0, 77).and_then(|()| change(&file, txn)))
-            .unwrap();
+        file.write(|txn| file.set_totals(txn, 0, WRONG).and_then(|()| change(&file, txn))).unwrap();
         drop((file, backend));
         logical()
     };
@@ -169,7 +170,7 @@ fn a_size_that_would_become_negative_is_replaced_by_the_pages_in_use_until_the_n
     let dir = tempfile::tempdir().unwrap();
     let (backend, _) = filled(dir.path(), (60, 3000), 30);
     let file = backend.file();
-    file.write(|txn| file.set_logical_size(txn, 0, 77)).unwrap();
+    file.write(|txn| file.set_totals(txn, 0, WRONG)).unwrap();
     backend.commit(&[Op::Delete { bucket: Bucket::Key, key: revision_key(1, false) }]).unwrap();
     let size = backend.size().unwrap();
     assert_eq!(size.logical, size.in_use);
