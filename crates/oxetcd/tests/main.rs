@@ -2,6 +2,7 @@
 
 mod accounts;
 mod advice;
+mod backend_copy;
 mod cli;
 mod ctl;
 mod displaced;

@@ -64,7 +64,9 @@ fn hashkv_restore_and_export_include_the_writes_that_a_crash_left_in_the_wal() {
     member.restart();
     assert_eq!(run(&member, "ctl get c", true), "c\n1\n");
     let running = format!("utl snapshot restore {BACKEND} --skip-hash-check --data-dir other");
-    assert!(run(&member, &running, false).contains("stop the member first"));
+    assert!(run(&member, &running, true).contains("because the member is running"));
+    let running = run(&member, &format!("utl hashkv {BACKEND}"), false);
+    assert!(running.contains("stop the member first"), "{running}");
 }
 
 /// Returns two killed members with revisions 2 and 3 in their WALs. The commit index does not cover

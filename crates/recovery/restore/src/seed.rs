@@ -96,9 +96,17 @@ impl Founder {
                  `etcdctl snapshot save`, or restore it with etcdutl snapshot restore --skip-hash-check",
             path.display()
         );
-        let check = snapshot::HashCheck::Require { missing: &missing };
-        let db =
-            Db::open(snapshot::without_hash(snapshot::open(path)?, path, check, self.reporter)?)?;
+        let db = if snapshot::is_backend(path) {
+            // The sum of its rows takes the place of the hash.
+            let backend = snapshot::open_backend(path, self.reporter)?;
+            if !backend.is_proven {
+                return Err(Failure::error(missing));
+            }
+            snapshot::of_backend(&backend, scratch)?
+        } else {
+            let check = snapshot::HashCheck::Require { missing: &missing };
+            Db::open(snapshot::without_hash(snapshot::open(path)?, path, check, self.reporter)?)?
+        };
 
         let bump = |latest: i64| {
             let start = revisions::above(latest, None, now_ms());

@@ -1,10 +1,15 @@
-//! Opens a snapshot file, and verifies the SHA-256 hash that a member appends to it.
+//! Opens a snapshot file, and verifies the SHA-256 hash that a member appends to it. A copy of a
+//! member's backend can take its place.
 
-use std::{fs, path::Path};
+use std::{fs, io::Write, path::Path};
 
 use aws_lc_rs::digest::{self, Context, SHA256, SHA256_OUTPUT_LEN};
 use backend::bbolt::{Db, Source};
-use backend::engine::DbFile;
+use backend::{
+    Backend,
+    engine::{BackendFile, DbFile},
+    image::Image,
+};
 use go_flags::exit::Failure;
 
 use crate::{Reporter, fetch::file_error};
@@ -47,6 +52,42 @@ pub fn is_backend(path: &Path) -> bool {
     path.is_file()
         && DbFile::open(path).is_ok_and(|file| file.read_at(LMDB_MAGIC.0, &mut magic).is_ok())
         && (u32::from_ne_bytes(magic) == LMDB_MAGIC.1 || backend::engine::can_salvage(path))
+}
+
+/// Opens the file of a backend for reading, and verifies all its rows.
+pub fn open_backend(path: &Path, reporter: Reporter) -> Result<BackendFile, Failure> {
+    let name = path.display();
+    let file = BackendFile::open(path).map_err(|error| explain_torn(path, error))?;
+    if file.has_lost_meta {
+        (reporter.warn)(&format!(
+            "{name} has a corrupt meta page, so the backend's last commit may be missing"
+        ));
+    }
+    if !file.is_proven {
+        (reporter.warn)(&format!(
+            "{name} has no sum of its rows. If it was copied while its member was writing, it may \
+             mix the rows of several commits"
+        ));
+    }
+    Ok(file)
+}
+
+/// Adds the usual cause and the remedy to a defect of the backend's file at `path`.
+pub fn explain_torn(path: &Path, error: backend::Error) -> Failure {
+    let backend::Error::CorruptPages { what, .. } = error else { return error.into() };
+    Failure::error(format!(
+        "{} is torn or corrupt: {what}. A copy is torn if its member writes while it is made: copy \
+         the file again, at best from a stopped member, or use `etcdctl snapshot save`",
+        path.display()
+    ))
+}
+
+/// Returns the database that a snapshot of `backend` would have, as a file without a name in `dir`.
+pub fn of_backend(backend: &dyn Backend, dir: &Path) -> Result<Db<DbFile>, Failure> {
+    let mut file =
+        tempfile::tempfile_in(dir).map_err(|error| file_error("create a file in", dir, &error))?;
+    Image::plan(&*backend.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
+    Ok(Db::open(DbFile::of(file, dir)?)?)
 }
 
 /// Opens a file that should be a database, and fails if it is clearly something else.

@@ -1,7 +1,7 @@
 //! `etcdutl bbolt`: inspects a bbolt file, such as a snapshot or etcd's database.
 //!
 //! These are bbolt's read-only commands, with the output of etcd 3.8. None of them changes its
-//! input.
+//! input. A member's backend is shown as the snapshot that it would give.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use go_text::{
     hex,
     quote::{is_printable_text, quote},
 };
-use restore::{copy::Copy, flags::REPORTER};
+use restore::{copy::Copy, flags::REPORTER, snapshot};
 use serde_json::json;
 
 use crate::{
@@ -131,6 +131,12 @@ fn open_file(path: &Path) -> Result<File, Failure> {
     }
     if path.is_dir() {
         return Err(io("read", path, &std::io::ErrorKind::IsADirectory.into()));
+    }
+    if snapshot::is_backend(path) {
+        return snapshot::of_backend(
+            &snapshot::open_backend(path, REPORTER)?,
+            &std::env::temp_dir(),
+        );
     }
     open::open_db(path, Share::Readers, None)
 }

@@ -4,7 +4,7 @@
 use std::{borrow::Cow, collections::BTreeMap, ops::ControlFlow};
 
 use backend::bbolt::{Db, Source};
-use backend::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, image, schema::revision};
+use backend::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, image};
 
 /// The maximum size of the meta bucket, which is held in memory.
 const META_BYTES_MAX: usize = 1 << 20;
@@ -76,7 +76,7 @@ impl<S: Source> ReadTx for View<'_, S> {
         cursor.seek(from)?;
         while let Some(entry) = cursor.next()? {
             let flow = if bucket == Bucket::Revision {
-                visit(entry.key, &record(entry.key, entry.value)?)
+                visit(entry.key, &image::revision_record(entry.key, &entry.value.to_vec().into())?)
             } else {
                 visit(entry.key, entry.value)
             };
@@ -86,16 +86,4 @@ impl<S: Source> ReadTx for View<'_, S> {
         }
         Ok(())
     }
-}
-
-fn record(stored: &[u8], value: &[u8]) -> Result<bytes::Bytes, Error> {
-    let (_, deleted, kv) = image::key_value(stored, &bytes::Bytes::copy_from_slice(value))?;
-    let number = |number: i64| if deleted { 0 } else { number };
-    let record = revision::Record {
-        key: &kv.key,
-        create_revision: number(kv.create_revision),
-        version: number(kv.version),
-        lease: number(kv.lease),
-    };
-    Ok(record.encode())
 }

@@ -2,46 +2,45 @@
 
 use std::{path::Path, sync::Arc};
 
-use backend::engine::{DATA_NAME, LmdbBackend, LmdbOptions, Share};
+use backend::{Backend, engine::Share};
 use datadir::DataDir;
 use go_flags::exit::Failure;
 use mvcc::{HashKv, ReadError, Store};
 use repair::readers::{log::Log, tail};
+use restore::{flags::REPORTER, snapshot::open_backend};
 use vfs::os::OsFs;
 
 use crate::{
     file_store::FileStore,
     open::{self, Timeout},
     print::Column,
+    snapshot::from_backend::{self, Place},
 };
 
-/// Hashes up to a revision, 0 for the newest. `path` is a bbolt file, or the directory of an oxetcd
-/// backend. Neither is changed. A backend in a data dir is hashed together with the committed tail
-/// of its WAL.
+/// Hashes up to a revision, 0 for the newest. `path` is a bbolt file, or an oxetcd backend. Neither
+/// is changed. A stopped member's backend is hashed together with the committed tail of its WAL.
 pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashKv, Failure> {
     open::exists(path)?;
-    let newer = open::newer_backend(path);
-    let path = newer.as_deref().unwrap_or(path);
-
-    // Opening a directory without a data file as a backend would create one there.
-    if !path.join(DATA_NAME).is_file() {
+    let Some(file) = from_backend::file_of(path) else {
         let db = open::open_db(path, Share::Nobody, timeout)?;
         return hash_of(&Store::open(Arc::new(FileStore::new(db)?))?.store, revision);
-    }
-
-    let backend = Arc::new(LmdbBackend::open(path, LmdbOptions::default())?);
-    let Some(root) = open::data_dir_of(path) else {
-        eprintln!("Warning: this backend is not in a data directory, so no WAL entries are added.");
-        return hash_of(&Store::open(backend)?.store, revision);
     };
-    let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
-    hash_with_tail(&dir, backend, revision)
+
+    match Place::of(&file)? {
+        Place::Running => Err(from_backend::in_use(&file)),
+        Place::Stopped { dir, .. } => {
+            hash_with_tail(&dir, Arc::new(open_backend(&file, REPORTER)?), revision)
+        }
+        Place::Copied => {
+            hash_of(&Store::open(Arc::new(open_backend(&file, REPORTER)?))?.store, revision)
+        }
+    }
 }
 
 /// Without a usable WAL, only a revision that the backend has is hashed.
 fn hash_with_tail(
     dir: &DataDir,
-    backend: Arc<LmdbBackend>,
+    backend: Arc<dyn Backend>,
     revision: i64,
 ) -> Result<HashKv, Failure> {
     open::warn_of_torn_tail(dir.wal());

@@ -1,7 +1,7 @@
 //! `etcdutl snapshot`: summarizes a snapshot, and restores a data directory from one.
 
 mod create;
-mod from_backend;
+pub(crate) mod from_backend;
 mod places;
 mod restore;
 mod scratch;

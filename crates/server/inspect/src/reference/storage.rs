@@ -121,6 +121,9 @@ pub(super) fn entries() -> Vec<Entry> {
             .or("is truncated or not a snapshot")
             .cause("the snapshot file is corrupt or incomplete")
             .remedy("copy or save it again, or restore another one"),
+        error("is torn or corrupt")
+            .cause("the member wrote to its backend while the file was copied, or the copy is damaged")
+            .remedy("copy the file again, at best from a stopped member, or save a snapshot"),
         error("data-dir ... not empty: it contains")
             .or_in("etcd", "data-dir ... not empty or could not be read")
             .cause("a restore does not overwrite a data directory")

@@ -1,7 +1,6 @@
-//! Restores from a member's backend instead of a snapshot file. This is the last resort when the
-//! WAL is lost.
+//! Restores from a member's backend, or from a copy of it, instead of a snapshot file.
 //!
-//! The backend is only read: all work is done on a copy in the working directory of the restore.
+//! The backend is only read. Its WAL is applied to a copy in the working directory of the restore.
 
 use std::{
     fs::{self, File},
@@ -12,7 +11,7 @@ use std::{
 use api::ids::RaftIndex;
 use backend::{
     Backend,
-    engine::{self, DATA_NAME, LmdbBackend, LmdbOptions},
+    engine::{self, BackendFile, DATA_NAME, LmdbBackend, LmdbOptions},
     schema,
 };
 use datadir::DataDir;
@@ -21,7 +20,11 @@ use repair::readers::{
     log::Log,
     tail::{self, Tail, Until},
 };
-use restore::{copy::Rows, snapshot::is_backend};
+use restore::{
+    copy::Rows,
+    flags::REPORTER,
+    snapshot::{explain_torn, is_backend, open_backend},
+};
 use vfs::os::{FlockOperation, Lockable, OsFs};
 use wal::Wal;
 
@@ -32,6 +35,10 @@ use crate::{exit::io, open};
 const USUAL_LOSS: &str = "A member that shut down gracefully has none, but one that crashed may lack \
                           the writes of its last 10 seconds (or of --backend-batch-interval)";
 
+/// The writes that a copy of a backend lacks.
+const COPY_LOSS: &str = "The backend of a member that is running or has crashed may lack the writes \
+                         of its last 10 seconds (or of --backend-batch-interval)";
+
 /// The reason why a WAL was not applied in full.
 struct Gap {
     /// What was restored, and why no more.
@@ -40,9 +47,58 @@ struct Gap {
     loss: String,
 }
 
+impl Gap {
+    fn only_backend(why: &str, loss: String) -> Gap {
+        Gap { why: format!("only the backend was restored, because {why}"), loss }
+    }
+}
+
+/// Where a backend's file is.
+pub(crate) enum Place {
+    /// A member has it open.
+    Running,
+    /// It is in the data directory of a member, which cannot start while this lives.
+    Stopped {
+        dir: DataDir,
+        _lock: Option<Lockable>,
+    },
+    Copied,
+}
+
+impl Place {
+    pub(crate) fn of(file: &Path) -> Result<Place, Failure> {
+        let Some(root) = open::data_dir_of(file) else { return Ok(Place::Copied) };
+        let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
+        let path = file.canonicalize().map_err(|error| io("stat", file, &error))?;
+        let path = path.with_file_name("LOCK");
+
+        let lock = match File::open(&path) {
+            Ok(lock) => Lockable::new(lock),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(io("open", &path, &error));
+            }
+            Err(_) if dir.wal().exists() => return Ok(Place::Stopped { dir, _lock: None }),
+            // A copy may have kept the directories of its path.
+            Err(_) => return Ok(Place::Copied),
+        };
+        match lock.flock(FlockOperation::NonBlockingLockShared) {
+            Ok(true) => Ok(Place::Stopped { dir, _lock: Some(lock) }),
+            Ok(false) => Ok(Place::Running),
+            Err(error) => Err(io("lock", &path, &error)),
+        }
+    }
+}
+
+pub(crate) fn in_use(file: &Path) -> Failure {
+    Failure::error(format!(
+        "{} is in use by another process: stop the member first, or use `etcdctl snapshot save`",
+        file.display()
+    ))
+}
+
 /// Returns the backend's file if `path` is that file, a copy of it, its directory, or etcd's older
 /// database next to it.
-pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
+pub(crate) fn file_of(path: &Path) -> Option<PathBuf> {
     let newer = open::newer_backend(path);
     let path = newer.as_deref().unwrap_or(path);
     let file = if path.is_dir() { path.join(DATA_NAME) } else { path.to_owned() };
@@ -74,10 +130,9 @@ pub(super) fn restore(
             db.display()
         );
     }
-    let _stopped = exclude_member(file)?;
+    let place = Place::of(file)?;
     let step = Step::begin(format!("Reading {}", file.display()));
-    let copy = open_copy(file, &scratch.join("backend"))?;
-    let tail = apply_tail(file, &copy, is_alone)?;
+    let Data { copy, tail, defect } = read(file, &place, is_alone, &scratch.join("backend"))?;
 
     let view = copy.read()?;
     let (index, term) = schema::read_consistent(&*view)?.unwrap_or_default();
@@ -90,6 +145,13 @@ pub(super) fn restore(
     drop(step);
 
     let revision = write(&&*copy, Some(&v2))?;
+    if let Some(what) = defect {
+        eprintln!(
+            "Warning: {}: {what}. If its directory was copied while the member was writing, the \
+             restored data mixes several commits: copy it again, or use `etcdctl snapshot save`.",
+            file.display()
+        );
+    }
     let reached = format!("all writes up to revision {revision} (Raft term {term}, index {index})");
     match tail {
         Ok(tail) => {
@@ -109,32 +171,60 @@ pub(super) fn restore(
     Ok(())
 }
 
-/// Keeps the member from running while the result lives, because a copy of a changing file is
-/// corrupt.
-fn exclude_member(file: &Path) -> Result<Option<Lockable>, Failure> {
-    let path = file.with_file_name("LOCK");
-    let lock = match File::open(&path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        lock => Lockable::new(lock.map_err(|error| io("open", &path, &error))?),
+/// What a restore writes.
+struct Data {
+    copy: Arc<dyn Backend>,
+    tail: Result<Tail, Gap>,
+    /// Why a stopped member's backend would be refused as a copy.
+    defect: Option<String>,
+}
+
+/// Reads the backend in `file`, and may create the directory `work` for a copy.
+fn read(file: &Path, place: &Place, is_alone: bool, work: &Path) -> Result<Data, Failure> {
+    let without_wal = |backend: BackendFile, why: &str, loss: &str| {
+        let tail = Err(Gap::only_backend(why, loss.to_owned()));
+        Ok(Data { copy: Arc::new(backend), tail, defect: None })
     };
-    match lock.flock(FlockOperation::NonBlockingLockShared) {
-        Ok(true) => Ok(Some(lock)),
-        Err(error) => Err(io("lock", &path, &error)),
-        Ok(false) => Err(Failure::error(format!(
-            "{} is in use: stop the member first, or use `etcdctl snapshot save`",
-            file.display()
-        ))),
+
+    match place {
+        Place::Copied => {
+            let backend = open_backend(file, REPORTER)?;
+            without_wal(backend, "the file is not in a data directory", COPY_LOSS)
+        }
+        Place::Running => {
+            // Fewer commits pass during one copy than during the several scans of a restore.
+            let backend = BackendFile::open(&copy_into(file, work)?);
+            let backend = backend.map_err(|error| explain_torn(file, error))?;
+            if !backend.is_proven {
+                return Err(in_use(file));
+            }
+            without_wal(backend, "the member is running", COPY_LOSS)
+        }
+        Place::Stopped { dir, .. } => {
+            // This may be the only data that is left, so a wrong sum does not refuse it.
+            let defect = match BackendFile::open(file) {
+                Err(backend::Error::CorruptPages { what, .. }) => Some(what),
+                _ => None,
+            };
+            let copy = open_copy(file, work)?;
+            Ok(Data { tail: apply_tail(dir, &copy, is_alone)?, copy, defect })
+        }
     }
+}
+
+/// Copies the backend into the new directory `dir`, and returns the path of the copy.
+fn copy_into(file: &Path, dir: &Path) -> Result<PathBuf, Failure> {
+    fs::create_dir(dir).map_err(|error| io("mkdir", dir, &error))?;
+    let path = dir.join(DATA_NAME);
+    // `fs::copy` would also copy the mode of a read-only file.
+    let copy = || std::io::copy(&mut File::open(file)?, &mut File::create_new(&path)?);
+    copy().map_err(|error| io("copy", file, &error))?;
+    Ok(path)
 }
 
 /// Copies the backend into `dir` and opens it there.
 fn open_copy(file: &Path, dir: &Path) -> Result<Arc<dyn Backend>, Failure> {
-    fs::create_dir(dir).map_err(|error| io("mkdir", dir, &error))?;
-    // `fs::copy` would also copy the mode of a read-only file.
-    let copy =
-        || std::io::copy(&mut File::open(file)?, &mut File::create_new(dir.join(DATA_NAME))?);
-    copy().map_err(|error| io("copy", file, &error))?;
-    for defect in engine::salvage(&dir.join(DATA_NAME))? {
+    for defect in engine::salvage(&copy_into(file, dir)?)? {
         eprintln!("Warning: {}: {defect}", file.display());
     }
 
@@ -149,22 +239,15 @@ fn open_copy(file: &Path, dir: &Path) -> Result<Arc<dyn Backend>, Failure> {
 
 /// Adds the entries of the member's WAL to `copy`, as far as they can be read.
 fn apply_tail(
-    file: &Path,
+    dir: &DataDir,
     copy: &Arc<dyn Backend>,
     is_alone: bool,
 ) -> Result<Result<Tail, Gap>, Failure> {
-    let only_backend = |why: &str, loss| {
-        Ok(Err(Gap { why: format!("only the backend was restored, because {why}"), loss }))
-    };
-    let Some(root) = open::data_dir_of(file) else {
-        return only_backend("the file is not in a data directory", USUAL_LOSS.to_owned());
-    };
-
-    let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
+    let only_backend = |why: &str, loss| Ok(Err(Gap::only_backend(why, loss)));
     let wal = dir.wal().display();
     let (applied, _) = schema::read_consistent(&*copy.read()?)?.unwrap_or_default();
     open::warn_of_torn_tail(dir.wal());
-    let (log, corruption) = read_log(&dir, applied);
+    let (log, corruption) = read_log(dir, applied);
     let (first, last) = log.as_ref().map_or((0, 0), |log| (log.first.0, log.last.index.0));
     let log = log.map_err(tail::Error::from);
 
@@ -193,7 +276,7 @@ fn apply_tail(
         }
         (Err(error), _) => only_backend(
             &format!("the WAL in {wal} cannot be used ({error})"),
-            format!("{USUAL_LOSS}{}", open::missing_wal_advice(&dir, &error)),
+            format!("{USUAL_LOSS}{}", open::missing_wal_advice(dir, &error)),
         ),
     }
 }

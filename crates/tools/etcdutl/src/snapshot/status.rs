@@ -3,15 +3,16 @@
 use std::{collections::HashSet, path::Path};
 
 use api::kv::KeyValue;
-use backend::bbolt::{Db, Entry};
+use backend::bbolt::{Db, Entry, Writer};
 use backend::{
-    Bucket,
+    Backend, Bucket,
     engine::{DbFile, Share},
     schema::key,
 };
 use go_flags::exit::Failure;
 use go_text::{quote::quote, size};
 use prost::Message;
+use restore::{copy::Rows, flags::REPORTER, snapshot};
 
 use crate::{
     open::{self, Timeout},
@@ -20,6 +21,8 @@ use crate::{
 
 /// The maximum number of faults that are listed. Further ones are only counted.
 const FAULTS_MAX: usize = 100;
+
+const VERSION_KEY: &[u8] = b"storageVersion";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Status {
@@ -56,16 +59,19 @@ impl Status {
 /// Checks every page of a file, and summarizes it. Waits if another process is writing the file.
 pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
     open::exists(path)?;
+    if snapshot::is_backend(path) {
+        return of_backend(&snapshot::open_backend(path, REPORTER)?);
+    }
     let db = open::open_db(path, Share::Readers, timeout)?;
     check(&db)?;
 
     let meta = db.bucket(Bucket::Meta.name().as_bytes())?;
     let version = match meta {
-        Some(meta) => meta.get(b"storageVersion")?,
+        Some(meta) => meta.get(VERSION_KEY)?,
         None => None,
     };
 
-    let mut sums = Sums { hash: 0, revision: 0, live: HashSet::new() };
+    let mut sums = Sums::default();
     let mut names = db.root().cursor();
     while let Some(name) = names.next()? {
         let found = if name.is_bucket { db.bucket(name.key) } else { Ok(None) };
@@ -74,25 +80,30 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
         };
 
         sums.hash(name.key);
-        let is_key = name.key == Bucket::Key.name().as_bytes();
         let mut cursor = bucket.cursor();
         while let Some(entry) = cursor.next()? {
-            sums.add(is_key, &entry).map_err(|why| {
-                let name = quote(name.key);
-                Failure::error(format!(
-                    "error during bucket key iteration, name: {name} err: {why}"
-                ))
-            })?;
+            sums.add(name.key, &entry)?;
         }
     }
+    Ok(sums.status(db.size(), version.as_deref()))
+}
 
-    Ok(Status {
-        hash: sums.hash,
-        revision: sums.revision,
-        total_keys: sums.live.len(),
-        total_bytes: db.size(),
-        version: version.map_or(String::new(), |v| String::from_utf8_lossy(&v).into_owned()),
-    })
+/// Summarizes the snapshot that a member with this backend would send.
+fn of_backend(backend: &dyn Backend) -> Result<Status, Failure> {
+    let mut sums = Sums::default();
+    let mut layout = Writer::measure();
+    for name in backend.buckets()? {
+        sums.hash(&name);
+        layout.begin(&name)?;
+        Rows::scan(&backend, &name, &mut |key, value| {
+            layout.entry(key, value)?;
+            sums.add(&name, &Entry { key, value, is_bucket: false, page: 0 })
+        })?;
+    }
+
+    let view = backend.read()?;
+    let version = view.get(Bucket::Meta, VERSION_KEY)?;
+    Ok(sums.status(layout.finish()?.bytes(), version.as_deref()))
 }
 
 fn check(db: &Db<DbFile>) -> Result<(), Failure> {
@@ -113,6 +124,7 @@ fn check(db: &Db<DbFile>) -> Result<(), Failure> {
     )))
 }
 
+#[derive(Default)]
 struct Sums {
     hash: u32,
     revision: i64,
@@ -125,7 +137,24 @@ impl Sums {
         self.hash = crc32c::crc32c_append(self.hash, bytes);
     }
 
-    fn add(&mut self, is_key: bool, entry: &Entry<'_>) -> Result<(), String> {
+    fn status(&self, total_bytes: u64, version: Option<&[u8]>) -> Status {
+        Status {
+            hash: self.hash,
+            revision: self.revision,
+            total_keys: self.live.len(),
+            total_bytes,
+            version: String::from_utf8_lossy(version.unwrap_or_default()).into_owned(),
+        }
+    }
+
+    fn add(&mut self, bucket: &[u8], entry: &Entry<'_>) -> Result<(), Failure> {
+        self.try_add(bucket == Bucket::Key.name().as_bytes(), entry).map_err(|why| {
+            let name = quote(bucket);
+            Failure::error(format!("error during bucket key iteration, name: {name} err: {why}"))
+        })
+    }
+
+    fn try_add(&mut self, is_key: bool, entry: &Entry<'_>) -> Result<(), String> {
         self.hash(entry.key);
         if entry.is_bucket {
             // The value of a nested bucket is its header, which is not hashed.
