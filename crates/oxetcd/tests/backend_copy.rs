@@ -89,7 +89,7 @@ fn with_earlier_page(mut later: Vec<u8>, earlier: &[u8], text: &[u8]) -> Vec<u8>
 }
 
 #[test]
-fn valid_pages_of_two_commits_are_refused_except_as_the_backend_of_a_stopped_member() {
+fn valid_pages_of_two_commits_are_refused_in_a_copy_of_the_whole_directory_too() {
     let mut member = member();
     member.check("ctl role add torn-role", 0, "");
     member.check("ctl snapshot save saved", 0, "");
@@ -108,5 +108,5 @@ fn valid_pages_of_two_commits_are_refused_except_as_the_backend_of_a_stopped_mem
     assert!(!member.path("new").exists());
 
     fs::write(member.path(BACKEND), torn).unwrap();
-    member.check(&format!("utl {RESTORE} new {BACKEND}"), 0, "mixes several commits");
+    member.check(&format!("utl {RESTORE} new {BACKEND}"), 1, "not those of one commit");
 }

@@ -74,7 +74,11 @@ pub fn open_backend(path: &Path, reporter: Reporter) -> Result<BackendFile, Fail
 
 /// Adds the usual cause and the remedy to a defect of the backend's file at `path`.
 pub fn explain_torn(path: &Path, error: backend::Error) -> Failure {
-    let backend::Error::CorruptPages { what, .. } = error else { return error.into() };
+    let what = match error {
+        backend::Error::CorruptPages { what, .. } => what,
+        backend::Error::MixedCommits => error.to_string(),
+        error => return error.into(),
+    };
     Failure::error(format!(
         "{} is torn or corrupt: {what}. A copy is torn if its member writes while it is made: copy \
          the file again, at best from a stopped member, or use `etcdctl snapshot save`",

@@ -21,6 +21,9 @@ pub enum Error {
     /// A defect in the structure of the file, which is not opened.
     #[error("the backend is corrupt: {what}")]
     CorruptPages { bucket: Option<crate::Bucket>, what: String },
+    /// A file whose pages and rows are valid, but do not match its sum.
+    #[error("its rows are not those of one commit")]
+    MixedCommits,
     #[error("storage {action} {}: {source}", .path.display())]
     Io { action: &'static str, path: PathBuf, r#source: std::io::Error },
     #[error("write {}: no space left on device", .0.display())]

@@ -132,7 +132,7 @@ pub(super) fn restore(
     }
     let place = Place::of(file)?;
     let step = Step::begin(format!("Reading {}", file.display()));
-    let Data { copy, tail, defect } = read(file, &place, is_alone, &scratch.join("backend"))?;
+    let Data { copy, tail } = read(file, &place, is_alone, &scratch.join("backend"))?;
 
     let view = copy.read()?;
     let (index, term) = schema::read_consistent(&*view)?.unwrap_or_default();
@@ -145,13 +145,6 @@ pub(super) fn restore(
     drop(step);
 
     let revision = write(&&*copy, Some(&v2))?;
-    if let Some(what) = defect {
-        eprintln!(
-            "Warning: {}: {what}. If its directory was copied while the member was writing, the \
-             restored data mixes several commits: copy it again, or use `etcdctl snapshot save`.",
-            file.display()
-        );
-    }
     let reached = format!("all writes up to revision {revision} (Raft term {term}, index {index})");
     match tail {
         Ok(tail) => {
@@ -175,15 +168,13 @@ pub(super) fn restore(
 struct Data {
     copy: Arc<dyn Backend>,
     tail: Result<Tail, Gap>,
-    /// Why a stopped member's backend would be refused as a copy.
-    defect: Option<String>,
 }
 
 /// Reads the backend in `file`, and may create the directory `work` for a copy.
 fn read(file: &Path, place: &Place, is_alone: bool, work: &Path) -> Result<Data, Failure> {
     let without_wal = |backend: BackendFile, why: &str, loss: &str| {
         let tail = Err(Gap::only_backend(why, loss.to_owned()));
-        Ok(Data { copy: Arc::new(backend), tail, defect: None })
+        Ok(Data { copy: Arc::new(backend), tail })
     };
 
     match place {
@@ -201,13 +192,12 @@ fn read(file: &Path, place: &Place, is_alone: bool, work: &Path) -> Result<Data,
             without_wal(backend, "the member is running", COPY_LOSS)
         }
         Place::Stopped { dir, .. } => {
-            // This may be the only data that is left, so a wrong sum does not refuse it.
-            let defect = match BackendFile::open(file) {
-                Err(backend::Error::CorruptPages { what, .. }) => Some(what),
-                _ => None,
-            };
+            // The whole directory may be a copy. Other defects are left to the salvage.
+            if let Err(error @ backend::Error::MixedCommits) = BackendFile::open(file) {
+                return Err(explain_torn(file, error));
+            }
             let copy = open_copy(file, work)?;
-            Ok(Data { tail: apply_tail(dir, &copy, is_alone)?, copy, defect })
+            Ok(Data { tail: apply_tail(dir, &copy, is_alone)?, copy })
         }
     }
 }

@@ -52,7 +52,8 @@ pub struct BackendFile {
 }
 
 impl BackendFile {
-    /// Verifies all rows. Fails with [`Error::CorruptPages`] if the file is torn or corrupt.
+    /// Verifies all rows. Fails with [`Error::CorruptPages`] or [`Error::MixedCommits`] if the file
+    /// is torn or corrupt.
     pub fn open(path: &Path) -> Result<BackendFile, Error> {
         let trees = Trees::open(path)?;
         let databases = trees.rows(trees.main)?;
@@ -98,7 +99,7 @@ impl BackendFile {
             sum = sum.wrapping_add(file.verify(bucket, of_bucket(bucket, generation)?)?);
         }
         if recorded.is_some_and(|recorded| recorded != sum) {
-            return Err(defect("its rows are not those of one commit"));
+            return Err(Error::MixedCommits);
         }
         Ok(file)
     }

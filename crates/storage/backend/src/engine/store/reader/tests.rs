@@ -137,7 +137,7 @@ fn tear(has_sum: bool) -> [usize; 3] {
         for copy in (0..100).map(|_| splice(&files, &mut random)).filter(|it| !files.contains(it)) {
             match read(&copy) {
                 Ok((_, state)) if states.contains(&state) => counts[0] += 1,
-                Err(Error::CorruptPages { .. }) => counts[1] += 1,
+                Err(Error::CorruptPages { .. } | Error::MixedCommits) => counts[1] += 1,
                 Ok(_) => counts[2] += 1,
                 Err(error) => panic!("seed {seed}: {error}"),
             }
