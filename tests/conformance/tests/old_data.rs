@@ -13,7 +13,7 @@ use api::etcdserverpb as pb;
 use aws_lc_rs::digest::{SHA256, digest};
 use backend::{
     Backend,
-    engine::{LmdbBackend, LmdbOptions, STORE_NAME},
+    engine::{BackendFile, LmdbBackend, LmdbOptions, STORE_NAME},
 };
 use cluster::{kept, process::stdout_of};
 use conformance::{
@@ -120,6 +120,18 @@ async fn a_store_of_format_4_opens_intact() -> Result<()> {
     let size = client.status().await?.db_size;
     let pages = kept.number("size")?;
     assert!((pages * 3 / 4..pages).contains(&size), "{size}");
+    compare(&kept, &member).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backend_at_db_opens_intact_and_matches_its_sum() -> Result<()> {
+    let kept = Kept::open("backend-at-db")?;
+    let copy = tempfile::tempdir()?;
+    kept.unpack(copy.path())?;
+    assert!(BackendFile::open(&copy.path().join("member/snap/db"))?.is_proven);
+
+    let member = start(&kept).await?;
+    assert_eq!(member.client().await.revision().await?, kept.number("revision")?);
     compare(&kept, &member).await
 }
 
