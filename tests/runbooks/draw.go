@@ -216,8 +216,8 @@ func (p *plan) restoreOn(hosts string) {
 }
 
 // restoreInTurn first waits out `nameLag`, during which oxetcd serves and etcd does not. A leader that
-// stops cannot hand over to a member whose name is stale, and on both servers, a restored member
-// exits under a leader that remembers its log.
+// stops cannot hand over to a member whose name is stale, and etcd's restored member exits under a
+// leader that remembers its log.
 func (p *plan) restoreInTurn() {
 	p.add("wait; wait; wait")
 	options := p.save()

@@ -38,12 +38,10 @@ type manifest struct {
 // A volume is what the operator knows about a data directory.
 type volume struct {
 	manifest
-	// The founders and the token, from which the cluster ID is derived.
+	// The founders and the token, from which etcd derives the cluster ID.
 	origin manifest
 	// Whether the directory was restored or copied as a cluster of one, and has not grown since.
 	isSole bool
-	// Whether it was restored as one of several members, while most of them ran with its cluster ID.
-	isLoneRestore bool
 }
 
 type host struct {
@@ -109,11 +107,6 @@ func (h *host) spawn() error {
 
 func (h *host) hasData() bool {
 	_, err := os.Stat(filepath.Join(h.member.Data, "member", "wal"))
-	return err == nil
-}
-
-func (h *host) isMarkedOutdated() bool {
-	_, err := os.Stat(filepath.Join(h.member.Data, "member", "oxetcd.outdated"))
 	return err == nil
 }
 

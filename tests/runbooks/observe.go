@@ -39,8 +39,9 @@ type outcome struct {
 	running string
 	// Those of them that are a restored or old cluster of one, beside others with its cluster ID.
 	sole string
-	// Those of them that were restored while a majority of their cluster ran, and have refused to serve.
-	loneRestores string
+	// The writes that a restore of several members was meant to undo. If the members are restored in
+	// turn, etcd's old log can bring them back, whereas oxetcd's restored members have new IDs.
+	undone []string
 
 	// The faults that have not struck, and the allowances that have excused others.
 	missed  []string
@@ -100,9 +101,6 @@ func (s *site) recordEnding() {
 	for _, h := range hosts {
 		if h.isSole && slices.ContainsFunc(hosts, func(other *host) bool { return other != h && other.origin == h.origin }) {
 			s.sole += h.member.Name
-		}
-		if h.isLoneRestore && h.isMarkedOutdated() {
-			s.loneRestores += h.member.Name
 		}
 	}
 

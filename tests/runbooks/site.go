@@ -32,6 +32,8 @@ type site struct {
 	guarded map[string]int64
 	// Whether one of verbsThatEndMembers has run.
 	mayMembersExit bool
+	// The keys of all writes so far, and those of them that preceded the latest `save`.
+	written, saved []string
 	deployment
 	outcome
 }

@@ -100,9 +100,11 @@ func (s *site) write(a action) {
 		written := 0
 		s.host(name).insist(func(ctx context.Context, c *clientv3.Client) error {
 			for ; written < keys; written++ {
-				if _, err := c.Put(ctx, fmt.Sprintf("%s%d/%s%d", writePrefix, s.done+1, name, written), ""); err != nil {
+				key := fmt.Sprintf("%s%d/%s%d", writePrefix, s.done+1, name, written)
+				if _, err := c.Put(ctx, key, ""); err != nil {
 					return err
 				}
+				s.written = append(s.written, key)
 			}
 			return nil
 		})
@@ -116,6 +118,7 @@ func (s *site) write(a action) {
 
 // save downloads the snapshot that later restores use.
 func (s *site) save(a action) {
+	s.saved = s.written
 	s.host(a.hosts).insist(func(ctx context.Context, c *clientv3.Client) error {
 		response, err := c.SnapshotWithVersion(ctx)
 		if err != nil {
@@ -131,16 +134,6 @@ func (s *site) save(a action) {
 	})
 }
 
-// countRunning returns how many supervised hosts have the cluster ID of this origin.
-func (s *site) countRunning(origin manifest) (count int) {
-	for _, h := range s.hosts {
-		if h.isSupervised() && h.origin == origin {
-			count++
-		}
-	}
-	return count
-}
-
 // restore replaces the data of stopped hosts. They are the whole new cluster, unless `listed` names it.
 func (s *site) restore(a action) {
 	for _, h := range s.all(a.hosts) {
@@ -148,7 +141,9 @@ func (s *site) restore(a action) {
 		h.manifest = manifest{listed: cmp.Or(a.options["listed"], a.hosts), token: a.options["token"]}
 		h.origin = h.manifest
 		h.isSole = len(h.listed) == 1
-		h.isLoneRestore = 2*s.countRunning(h.origin) > len(h.listed) && len(h.listed) > 2
+		if !h.isSole {
+			s.undone = append(s.undone, s.written[len(s.saved):]...)
+		}
 
 		command := slices.Concat([]string{"snapshot", "restore", s.path("snapshot.db")},
 			h.member.Identity(), s.clusterFlags(h.manifest))

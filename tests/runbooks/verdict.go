@@ -45,7 +45,7 @@ func (o outcome) against(reference outcome) shortfall {
 	case len(o.histories) > 1:
 		return splitHistory
 	// Both have completed the sequence, so both have acknowledged all of its writes.
-	case !o.histories[0].hasKeysOf(reference.histories[0]):
+	case !hasAll(slices.Concat(o.histories[0].keys, o.undone), reference.histories[0].keys):
 		return lostWrites
 	case len(o.histories[0].hosts) < len(reference.histories[0].hosts):
 		return idleMembers
@@ -53,8 +53,8 @@ func (o outcome) against(reference outcome) shortfall {
 	return none
 }
 
-func (h history) hasKeysOf(other history) bool {
-	return !slices.ContainsFunc(other.keys, func(key string) bool { return !slices.Contains(h.keys, key) })
+func hasAll(keys, others []string) bool {
+	return !slices.ContainsFunc(others, func(key string) bool { return !slices.Contains(keys, key) })
 }
 
 // A difference is an ending that is meant to differ from etcd's. `docs/reference/differences.md` has the same list.
@@ -83,42 +83,6 @@ var differences = []difference{
 			return ours.soleGaveWay() && ours.against(theirs) == idleMembers
 		},
 	},
-	{
-		name:      "lone-restore-exits",
-		situation: "A member is restored under its former IDs, while a majority of the voters run without it and still have their whole Raft log.",
-		etcd:      "The member applies that log to the restored data, and serves the mixture.",
-		oxetcd:    "The others serve. The member exits until you remove it and add it again, or restore all members together.",
-		applies:   loneRestoreGaveWay,
-	},
-}
-
-// loneRestoreGaveWay returns whether a majority serves one history, and only lone restores are
-// missing from it. The runbook may have failed at one of those.
-func loneRestoreGaveWay(ours, theirs outcome) bool {
-	if len(ours.histories) != 1 {
-		return false
-	}
-	idle := without(ours.running, ours.histories[0].hosts)
-	if 2*len(idle) >= len(ours.running) || without(idle, ours.loneRestores) != "" {
-		return false
-	}
-
-	isStuckAt := func(host string) bool { return strings.Contains(ours.stuck, "("+host+": ") }
-	if ours.against(theirs) == stuckRunbook && theirs.isSound() {
-		acknowledged := theirs.histories[0].upTo(ours.done)
-		return slices.ContainsFunc(each(idle), isStuckAt) && ours.histories[0].hasKeysOf(acknowledged)
-	}
-	return ours.against(theirs) == idleMembers
-}
-
-// upTo returns the history without the writes of later actions.
-func (h history) upTo(action int) history {
-	h.keys = slices.DeleteFunc(slices.Clone(h.keys), func(key string) bool {
-		var writer int
-		_, err := fmt.Sscanf(key, writePrefix+"%d/", &writer)
-		return err == nil && writer > action
-	})
-	return h
 }
 
 // soleGaveWay returns whether all members serve one history, except a sole voter with their cluster ID.

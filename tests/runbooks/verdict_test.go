@@ -18,14 +18,14 @@ func ending(text string) outcome {
 	for word := range strings.FieldsSeq(text) {
 		switch name, value, _ := strings.Cut(word, ":"); name {
 		case "stuck":
-			o.stuck = "an action (" + value + ": an error)"
+			o.stuck = "an action"
 			o.done = 0
 		case "harmed":
 			o.harmed = strings.Split(value, ",")
 		case "sole":
 			o.sole = value
-		case "lone":
-			o.loneRestores = value
+		case "undone":
+			o.undone = each(value)
 		default:
 			o.histories = append(o.histories, history{name, each(value)})
 		}
@@ -86,14 +86,9 @@ func TestEtcdSetsTheStandardAndDifferencesAreNarrow(t *testing.T) {
 		{"b:12 sole:a", "abc:12", worse},
 		{"a:1 bc:12 sole:a", "abc:12", worse},
 
-		{"bc:12 lone:ab", "abc:12", "lone-restore-exits"},
-		{"bc:12 lone:ab stuck:a", "abc:12", "lone-restore-exits"},
-		{"bc:1 lone:ab stuck:a", "abc:12", worse},
-		{"bc:12 lone:ab stuck:b", "abc:12", worse},
-		{"bc:1 lone:ab", "abc:12", worse},
-		{"ab:12 lone:ab", "abc:12", worse},
-		{"c:12 lone:ab", "abc:12", worse},
-		{"lone:ab stuck:a", "abc:12", worse},
+		{"abc:13 undone:2", "abc:123", equal},
+		{"abc:1 undone:2", "abc:123", worse},
+		{"bc:13 undone:2", "abc:123", worse},
 	} {
 		if found := resultOf(c.ours, c.theirs).verdict(); found != c.expected {
 			t.Errorf("%q against %q is %q, expected %q", c.ours, c.theirs, found, c.expected)
