@@ -302,7 +302,7 @@ func sufferUnder(leader, follower string) func(*drill) {
 // Data.
 
 const (
-	backendFile = "snap/oxetcd/data.mdb"
+	backendFile = "snap/db"
 	blockBytes  = 4096
 )
 

@@ -18,8 +18,6 @@ import (
 	"oxetcd/tests/launcher/step"
 )
 
-var backendFiles = map[string]string{"oxetcd": "member/snap/oxetcd/data.mdb", "etcd": "member/snap/db"}
-
 type testbed struct {
 	*launcher.Cluster
 	volumes []*fault.Disk
@@ -56,7 +54,7 @@ func start(m *launcher.Member, flags ...string) {
 }
 
 func (tb *testbed) backend(m *launcher.Member) string {
-	return filepath.Join(m.Data, backendFiles[tb.Server.Name])
+	return filepath.Join(m.Data, "member/snap/db")
 }
 
 // startAged starts the first member on a copy of the aged store, which is then in the page cache.
