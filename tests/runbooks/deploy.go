@@ -32,18 +32,23 @@ type deployment struct {
 	initial   string
 	tlsFlags  []string
 	backupURL string
+	hasWALDir bool
+	// Whether members take a Raft snapshot after a few entries, as those with a long history have done.
+	hasSnapshots bool
 }
 
 func (s *site) deploy(a action) {
 	step.Require(len(s.hosts) == 0, "expected deploy to be the first action")
 	s.hasPods = a.hosts == "pods"
 	s.initial = a.options["initial"]
+	s.hasWALDir = a.has("wal-dir")
+	s.hasSnapshots = a.has("snapshots")
 
 	if a.has("tls") {
 		flags, _ := launcher.Certify(s.dir, "peer", "*"+domain)
 		s.tlsFlags = slices.DeleteFunc(flags, func(flag string) bool { return !strings.HasPrefix(flag, "--peer-") })
 	}
-	if a.has("backup") && s.product.hasBackup {
+	if a.has("backup") && s.product.isOxetcd {
 		// It is kept with the logs, which alone would not explain a wrong restore.
 		dir := step.Must(filepath.Abs(filepath.Join(s.logs, "backup")))
 		step.Check(os.Mkdir(dir, 0o700))
@@ -109,11 +114,14 @@ func (s *site) commandLine(h *host, m manifest) commandLine {
 	if s.backupURL != "" {
 		always = append(always, "--backup-url="+s.backupURL)
 	}
+	if s.hasSnapshots {
+		always = append(always, "--snapshot-count=10")
+	}
 	if m.isForced {
 		always = append(always, "--force-new-cluster")
 	}
 
-	first := slices.Concat(h.member.Identity(), s.clusterFlags(m), always)
+	first := slices.Concat(s.sharedFlags(&h.member, m), always)
 	later := slices.Clone(first)
 	switch s.initial {
 	case initialDropped:
@@ -124,14 +132,17 @@ func (s *site) commandLine(h *host, m manifest) commandLine {
 	return commandLine{first: first, later: later}
 }
 
-// clusterFlags returns the flags that the server and a restore share.
-func (s *site) clusterFlags(m manifest) []string {
+// sharedFlags returns the flags that the server and a restore share.
+func (s *site) sharedFlags(member *launcher.Member, m manifest) []string {
 	var members []*launcher.Member
 	for _, h := range s.all(m.listed) {
 		members = append(members, &h.member)
 	}
 
-	flags := []string{launcher.InitialCluster(members)}
+	flags := append(member.Identity(), launcher.InitialCluster(members))
+	if s.hasWALDir {
+		flags = append(flags, "--wal-dir="+member.Data+walSuffix)
+	}
 	if m.token != "" {
 		flags = append(flags, "--initial-cluster-token="+m.token)
 	}

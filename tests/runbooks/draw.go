@@ -16,8 +16,17 @@ const grown = "found a; write a; join b via=a; join c via=a; write abc; save a; 
 // A single member restarts twice, and has time to upload its writes in between.
 const restarted = "found a; write a; wait; stop a; start a; write a; wait; stop a; start a; write a"
 
-func fixed() (sequences []sequence) {
-	for _, f := range []struct{ name, text string }{
+type namedText struct{ name, text string }
+
+func parseAll(texts []namedText) (sequences []sequence) {
+	for _, t := range texts {
+		sequences = append(sequences, step.Must(parse(t.name, t.text)))
+	}
+	return sequences
+}
+
+func fixed() []sequence {
+	return parseAll([]namedText{
 		{"growing-copy", "found abc; write abc; wait; guard abc; copy a to=s; force s; update a to=s via=s; " +
 			"join t via=s; wait; join u via=s; wait; check abc; kill stu"},
 		{"growing-copy-of-one", "found a; write a; wait; guard a; copy a to=s; start s; update a to=s via=s; " +
@@ -38,10 +47,7 @@ func fixed() (sequences []sequence) {
 			"update c to=d via=d; write abd"},
 		{"backup-without-initial-flags", "deploy pods initial=dropped backup; " + restarted},
 		{"backup-at-new-ips", "deploy pods initial=ip backup; " + restarted},
-	} {
-		sequences = append(sequences, step.Must(parse(f.name, f.text)))
-	}
-	return sequences
+	})
 }
 
 // A plan is a sequence that is being drawn. It assumes that every runbook has the intended result.
@@ -81,10 +87,14 @@ func draw(seed uint64) sequence {
 		oneOf(p, runbooks...)(p)
 		p.maybeRollOut()
 	}
+	return p.sequence(seed)
+}
+
+func (p *plan) sequence(seed uint64) sequence {
 	return step.Must(parse(fmt.Sprint("seed-", seed), strings.Join(p.actions, ";")))
 }
 
-func drawMany(first, count uint64) (sequences []sequence) {
+func drawMany(draw func(uint64) sequence, first, count uint64) (sequences []sequence) {
 	for n := range count {
 		sequences = append(sequences, draw(first+n))
 	}

@@ -92,7 +92,7 @@ func runDrills(arguments []string) {
 	case o.isChild:
 		work := launcher.Isolate()
 		logs := filepath.Join(cmp.Or(o.logs, work), fmt.Sprint("drill-", o.seeds[0]))
-		s := newSite(product{etcd: o.oxetcd, etcdutl: o.oxetcd, hasBackup: true}, serveNames(work), work, logs)
+		s := newSite(product{etcd: o.oxetcd, etcdutl: o.oxetcd, isOxetcd: true}, serveNames(work), work, logs)
 		step.Check(json.NewEncoder(os.Stdout).Encode(runDrill(s, drawIncident(o.seeds[0]), o)))
 	default:
 		superviseDrills(o, arguments)

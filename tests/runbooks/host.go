@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -50,6 +49,11 @@ type host struct {
 	kept                volume
 	keptChecksum        uint32
 	hasWrittenSinceKeep bool
+	// The files at `expect`, and the same with the contents that the operator has placed.
+	atStart, given inventory
+	// The size of the log and the number of exits at `expect`.
+	logBefore   int
+	exitsBefore int64
 	// Only drills record a trace.
 	trace trace
 	// The address at which the member listens for peers.
@@ -74,6 +78,12 @@ func (h *host) setFlags(flags commandLine) {
 }
 
 func (h *host) isSupervised() bool { return h.endSupervision != nil }
+
+func (h *host) isRunning() bool {
+	h.mutex.Lock()
+	defer h.mutex.Unlock()
+	return h.member.Running()
+}
 
 func (h *host) start(flags commandLine) {
 	step.Require(!h.isSupervised(), "%s is already running", h.member.Name)
@@ -106,8 +116,7 @@ func (h *host) spawn() error {
 }
 
 func (h *host) hasData() bool {
-	_, err := os.Stat(filepath.Join(h.member.Data, "member", "wal"))
-	return err == nil
+	return exists(h.file("wal")) || exists(h.member.Data+walSuffix)
 }
 
 func (h *host) revive() {
@@ -130,7 +139,7 @@ func (h *host) halt(how func(*launcher.Process)) {
 
 func (h *host) erase() {
 	step.Require(!h.isSupervised(), "%s is still running", h.member.Name)
-	step.Check(os.RemoveAll(h.member.Data))
+	removeDir(h.member.Data)
 }
 
 // copyTo freezes a running member, so that the copy is like a snapshot of its volume.
@@ -144,12 +153,25 @@ func (h *host) copyTo(target string) {
 		time.Sleep(300 * time.Millisecond)
 	}
 
-	step.Check(os.RemoveAll(target))
+	removeDir(target)
 	copyDir(h.member.Data, target)
 }
 
-// copyDir does not write the space that the WAL has preallocated.
-func copyDir(source, target string) { step.Run("cp", "-a", "--sparse=always", source, target) }
+// removeDir and copyDir take a data directory, and include its separate WAL directory.
+func removeDir(dir string) {
+	step.Check(os.RemoveAll(dir))
+	step.Check(os.RemoveAll(dir + walSuffix))
+}
+
+func copyDir(source, target string) {
+	copyFiles(source, target)
+	if exists(source + walSuffix) {
+		copyFiles(source+walSuffix, target+walSuffix)
+	}
+}
+
+// copyFiles does not write the space that the WAL has preallocated.
+func copyFiles(source, target string) { step.Run("cp", "-aT", "--sparse=always", source, target) }
 
 type request func(context.Context, *clientv3.Client) error
 

@@ -1,12 +1,13 @@
 // Command runbooks follows sequences of etcd's runbooks on oxetcd and on etcd, and compares their endings.
 //
-//	runbooks -oxetcd PATH -etcd PATH -etcdutl PATH [-seed 0] [-seeds 60] [-fixed NAMES]
+//	runbooks [files] -oxetcd PATH -etcd PATH -etcdutl PATH [-seed 0] [-seeds 60] [-fixed NAMES]
 //		[-replay SEQUENCE] [-repetitions 12] [-parallel 4] [-logs DIR]
 //
 // It prints Markdown tables, and exits with 1 if oxetcd does worse, a fault does not strike, or too few
 // sequences were comparable. It needs root and ip. `docs/internals/testing.md` describes the method,
 // and verbs.go lists the actions.
 //
+// `runbooks files` draws what operators do to a member's files, and lists the sequences that end differently.
 // `runbooks drills` tests the doctor and the alerts instead, as drills.go describes.
 package main
 
@@ -17,6 +18,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"oxetcd/tests/launcher"
@@ -28,6 +30,14 @@ func main() {
 	if len(os.Args) > 1 && os.Args[1] == "drills" {
 		runDrills(os.Args[2:])
 		return
+	}
+
+	fixed, draw := fixed, draw
+	isAboutFiles := len(os.Args) > 1 && os.Args[1] == "files"
+	arguments := os.Args
+	if isAboutFiles {
+		fixed, draw = fixedFiles, drawFiles
+		os.Args = slices.Concat(arguments[:1], arguments[2:])
 	}
 
 	etcdutl := flag.String("etcdutl", "", "the `binary` of etcd's restore tool")
@@ -51,28 +61,35 @@ func main() {
 	if _, err := os.Stat(*etcdutl); err != nil {
 		log.Fatalf("invalid -etcdutl: %v", err)
 	}
+	// Isolate runs the same command line again.
+	os.Args = arguments
 	work := launcher.Isolate()
 
 	drawsSeeds := sequences == nil && *seeds > 0
 	if sequences == nil {
-		sequences = append(*chosen, drawMany(*first, *seeds)...)
+		sequences = append(*chosen, drawMany(draw, *first, *seeds)...)
 	}
+	predecessor := step.Must(filepath.Abs(servers[1].Binary))
 	c := comparison{
-		oxetcd: product{etcd: servers[0].Binary, etcdutl: servers[0].Binary, hasBackup: true},
-		etcd:   product{etcd: servers[1].Binary, etcdutl: *etcdutl},
+		oxetcd: product{etcd: servers[0].Binary, etcdutl: servers[0].Binary, predecessor: predecessor, isOxetcd: true},
+		etcd:   product{etcd: servers[1].Binary, etcdutl: *etcdutl, predecessor: predecessor},
 		zone:   serveNames(work), work: work, logs: cmp.Or(*logs, work), repetitions: *repetitions,
 	}
 	results := c.compareAll(sequences, *parallel)
 	for next := *first + *seeds; drawsSeeds && furtherSeeds(results) > 0; {
 		count := uint64(furtherSeeds(results))
 		log.Printf("too few sequences were comparable, so the run continues up to seed %d", next+count-1)
-		results = append(results, c.compareAll(drawMany(next, count), *parallel)...)
+		results = append(results, c.compareAll(drawMany(draw, next, count), *parallel)...)
 		next += count
 	}
 
 	printVerdicts(os.Stdout, results)
 	fmt.Println()
-	printRestores(os.Stdout, results)
+	if isAboutFiles {
+		printDiffering(os.Stdout, results)
+	} else {
+		printRestores(os.Stdout, results)
+	}
 	fmt.Println()
 	printAllowances(os.Stdout, sequenceAllowances, usedAllowances(results))
 	if problems := judge(results); len(problems) > 0 {

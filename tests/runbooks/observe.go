@@ -1,16 +1,18 @@
-// What clients see of a site. Nothing here reads a member's log or data.
+// What clients see of a site.
 
 package main
 
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"oxetcd/tests/launcher"
 	"oxetcd/tests/launcher/step"
 )
 
@@ -42,6 +44,9 @@ type outcome struct {
 	// The writes that a restore of several members was meant to undo. If the members are restored in
 	// turn, etcd's old log can bring them back, whereas oxetcd's restored members have new IDs.
 	undone []string
+	// intent is nil unless the sequence has reached `expect`. It is then known why oxetcd's hosts do not serve.
+	intent   *intent
+	refusals map[string]refusal
 
 	// The faults that have not struck, and the allowances that have excused others.
 	missed  []string
@@ -50,7 +55,8 @@ type outcome struct {
 	restoration restoration
 }
 
-func (o outcome) String() string {
+// service describes who serves.
+func (o outcome) service() string {
 	var groups []string
 	for _, h := range o.histories {
 		groups = append(groups, fmt.Sprintf("%s with %d keys", h.hosts, len(h.keys)))
@@ -65,6 +71,17 @@ func (o outcome) String() string {
 	}
 	if o.stuck != "" {
 		text += ", stuck at " + o.stuck
+	}
+	return strings.Join(strings.Fields(text), " ")
+}
+
+func (o outcome) String() string {
+	text := o.service()
+	if o.intent != nil {
+		text += fmt.Sprintf(", where %d keys are intended", len(o.intent.keys))
+	}
+	for _, host := range slices.Sorted(maps.Keys(o.refusals)) {
+		text += fmt.Sprintf("\n    %s: %s", host, o.refusals[host])
 	}
 	return text
 }
@@ -90,7 +107,8 @@ func (s *site) check(a action) {
 	s.harmed = append(s.harmed, strings.Join(harmed, ""))
 }
 
-// recordEnding looks at production until it has stopped changing. It waits longer unless all is well.
+// recordEnding looks at production until it has stopped changing. It waits longer unless all is well,
+// or every member that does not serve has given up.
 func (s *site) recordEnding() {
 	for _, name := range each(production) {
 		if h := s.hosts[name]; h != nil && h.isSupervised() {
@@ -113,9 +131,22 @@ func (s *site) recordEnding() {
 			changed = time.Now()
 		}
 
-		isWhole := len(s.histories) == 1 && s.histories[0].hosts == s.running
-		if steady := time.Since(changed); steady > settling || isWhole && steady > pause/2 {
-			return
+		isFinal := len(s.histories) == 1 && s.histories[0].hosts == s.running
+		if s.intent != nil {
+			isFinal = !slices.ContainsFunc(s.all(s.idleHosts()), func(h *host) bool {
+				return !h.keepsExiting() && (time.Since(began) < pause || h.cause() == "")
+			})
+		}
+		if steady := time.Since(changed); steady > settling || isFinal && steady > pause/2 {
+			break
+		}
+	}
+
+	if s.intent != nil && s.product.isOxetcd {
+		s.refusals = map[string]refusal{}
+		for _, h := range s.all(s.idleHosts()) {
+			h.halt((*launcher.Process).Kill)
+			s.refusals[h.member.Name] = h.refusal()
 		}
 	}
 }

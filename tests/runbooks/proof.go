@@ -9,14 +9,15 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"time"
 
 	"oxetcd/tests/launcher/fault"
 	"oxetcd/tests/launcher/step"
 )
 
-// After these verbs, a member may exit because it was removed or has met another history.
-var verbsThatEndMembers = []string{"remove", "restore", "force", "copy", "rollback"}
+// After these verbs, a member may exit because it was removed, has met another history or has lost its files.
+var verbsThatEndMembers = []string{"remove", "restore", "force", "copy", "rollback", "clear", "place"}
 
 // miss records a fault that has not struck. A panic would count as a runbook that cannot be
 // completed, which passes if it happens on both servers.
@@ -49,18 +50,22 @@ func (s *site) proveRollback(h *host) {
 // checksum covers the names and contents of all files in a directory.
 func checksum(dir string) uint32 {
 	sum := crc32.NewIEEE()
-	files := os.DirFS(dir)
-	step.Check(fs.WalkDir(files, ".", func(path string, entry fs.DirEntry, err error) error {
+	step.Check(fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		file := step.Must(files.Open(path))
-		defer file.Close()
-
-		fmt.Fprintln(sum, path)
-		_, err = io.Copy(sum, file)
+		_, err = fmt.Fprintln(sum, path, fileChecksum(filepath.Join(dir, path)))
 		return err
 	}))
+	return sum.Sum32()
+}
+
+func fileChecksum(path string) uint32 {
+	file := step.Must(os.Open(path))
+	defer file.Close()
+
+	sum := crc32.NewIEEE()
+	step.Must(io.Copy(sum, file))
 	return sum.Sum32()
 }
 

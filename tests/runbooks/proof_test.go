@@ -105,7 +105,7 @@ func TestAMissOnEitherServerFailsTheRun(t *testing.T) {
 }
 
 func TestEveryDrawnKillAndRollbackCanStrike(t *testing.T) {
-	for _, q := range append(fixed(), drawMany(0, 1000)...) {
+	for _, q := range slices.Concat(fixed(), fixedFiles(), drawMany(draw, 0, 1000), drawMany(drawFiles, 0, 1000)) {
 		var started, written string
 		for _, a := range q.actions {
 			if a.verb == "kill" && without(a.hosts, started) != "" || a.verb == "rollback" && without(a.hosts, written) != "" {

@@ -62,7 +62,7 @@ func parse(name, text string) (sequence, error) {
 }
 
 var placeholders = strings.NewReplacer("HOSTS", "[a-z]+", "HOST", "[a-z]", "WORD", `\w+`, "COUNT", `[1-9]\d{0,4}`,
-	" [", "( ", "]", ")?")
+	"PARTS", `(db|snap|wal|member|all)(,wal)?`, " [", "( ", "]", ")?")
 
 func parseAction(text string) (action, error) {
 	name, rest, _ := strings.Cut(text, " ")

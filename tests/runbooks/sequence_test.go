@@ -10,6 +10,7 @@ import (
 
 func TestASequenceIsRepeatedByItsSeedAndByItsText(t *testing.T) {
 	for seed := range uint64(300) {
+		draw := []func(uint64) sequence{draw, drawFiles}[seed%2]
 		q := draw(seed)
 		parsed, err := parse(q.name, q.String())
 		if err != nil || !reflect.DeepEqual(parsed, draw(seed)) {
@@ -21,7 +22,7 @@ func TestASequenceIsRepeatedByItsSeedAndByItsText(t *testing.T) {
 func TestAHundredSeedsUseEveryVerb(t *testing.T) {
 	used := map[string]bool{}
 	for seed := range uint64(100) {
-		for _, a := range draw(seed).actions {
+		for _, a := range append(draw(seed).actions, drawFiles(seed).actions...) {
 			used[a.verb] = true
 		}
 	}

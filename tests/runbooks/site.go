@@ -18,7 +18,9 @@ import (
 // A product is a server and its restore tool.
 type product struct {
 	etcd, etcdutl string
-	hasBackup     bool
+	// The etcd that founds a cluster which this server takes over.
+	predecessor string
+	isOxetcd    bool
 }
 
 // A site has the hosts of one run. No other site uses its ports.
@@ -32,8 +34,10 @@ type site struct {
 	guarded map[string]int64
 	// Whether one of verbsThatEndMembers has run.
 	mayMembersExit bool
-	// The keys of all writes so far, and those of them that preceded the latest `save`.
-	written, saved []string
+	// The keys of all writes so far, and those of them that preceded the latest `save` and `keep`.
+	written, saved, kept []string
+	// Whether the snapshot is a copy of `db`, and whether that of a reversible member.
+	isSnapshotCopied, isSnapshotLagging bool
 	deployment
 	outcome
 }
@@ -48,7 +52,7 @@ func newSite(p product, z *zone, work, logs string) *site {
 	// Under these names, oxetcd takes etcd's command lines.
 	step.Check(os.Symlink(step.Must(filepath.Abs(p.etcd)), s.path("etcd")))
 	step.Check(os.Symlink(step.Must(filepath.Abs(p.etcdutl)), s.path("etcdutl")))
-	if p.hasBackup {
+	if p.isOxetcd {
 		step.Check(os.Symlink("etcd", s.path("etcdctl")))
 	}
 	return s

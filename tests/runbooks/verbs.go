@@ -26,15 +26,15 @@ var verbs = map[string]struct {
 	usage string
 	do    func(*site, action)
 }{
-	"deploy":   {"(machines|pods) [initial=(dropped|ip)] [tls] [backup]", (*site).deploy},
-	"found":    {"HOSTS", (*site).found},
+	"deploy":   {"(machines|pods) [initial=(dropped|ip)] [tls] [backup] [wal-dir] [snapshots]", (*site).deploy},
+	"found":    {"HOSTS [by=etcd]", (*site).found},
 	"start":    {"HOSTS [listed=HOSTS] [resolves=(late|ready)]", (*site).start},
 	"force":    {"HOST", (*site).force},
 	"stop":     {"HOSTS", (*site).stop},
 	"kill":     {"HOSTS", (*site).kill},
 	"wait":     {"", func(*site, action) { time.Sleep(pause) }},
 	"write":    {"HOSTS [keys=COUNT]", (*site).write},
-	"save":     {"HOST", (*site).save},
+	"save":     {"HOST [file]", (*site).save},
 	"restore":  {"HOSTS [listed=HOSTS] [token=WORD] [bump]", (*site).restore},
 	"copy":     {"HOSTS to=HOSTS", (*site).copy},
 	"keep":     {"HOSTS", (*site).keep},
@@ -45,6 +45,11 @@ var verbs = map[string]struct {
 	"update":   {"HOST to=HOST via=HOST", (*site).update},
 	"guard":    {"HOSTS", (*site).guard},
 	"check":    {"HOSTS", (*site).check},
+	"prepare":  {"HOSTS [token=WORD]", (*site).prepare},
+	"clear":    {"HOSTS parts=PARTS by=(mv|rm|emptying)", (*site).clear},
+	"place":    {"HOSTS parts=PARTS from=(restored|kept|moved) by=(mv|cp)", (*site).place},
+	"idle":     {"HOSTS seconds=COUNT [busy]", (*site).idle},
+	"expect":   {"HOSTS state=(latest|saved|kept|empty) [served]", (*site).expect},
 }
 
 func (s *site) found(a action) {
@@ -52,7 +57,11 @@ func (s *site) found(a action) {
 		h.listed = a.hosts
 		h.origin = h.manifest
 	}
-	s.start(a)
+	if a.has("by") {
+		s.takeOver(a)
+	} else {
+		s.start(a)
+	}
 }
 
 // start waits for a member only if its name does. `listed` replaces the --initial-cluster.
@@ -116,10 +125,18 @@ func (s *site) write(a action) {
 	}
 }
 
-// save downloads the snapshot that later restores use.
+// save downloads the snapshot that later restores use. With `file`, it copies `db` instead.
 func (s *site) save(a action) {
+	h := s.host(a.hosts)
 	s.saved = s.written
-	s.host(a.hosts).insist(func(ctx context.Context, c *clientv3.Client) error {
+	s.isSnapshotCopied = a.has("file")
+	s.isSnapshotLagging = s.isSnapshotCopied && h.isReversible()
+	if s.isSnapshotCopied {
+		copyFiles(h.file("snap/db"), s.path("snapshot.db"))
+		return
+	}
+
+	h.insist(func(ctx context.Context, c *clientv3.Client) error {
 		response, err := c.SnapshotWithVersion(ctx)
 		if err != nil {
 			return err
@@ -145,13 +162,20 @@ func (s *site) restore(a action) {
 			s.undone = append(s.undone, s.written[len(s.saved):]...)
 		}
 
-		command := slices.Concat([]string{"snapshot", "restore", s.path("snapshot.db")},
-			h.member.Identity(), s.clusterFlags(h.manifest))
+		var bump []string
 		if a.has("bump") {
-			command = append(command, "--bump-revision=1000000", "--mark-compacted")
+			bump = []string{"--bump-revision=1000000", "--mark-compacted"}
 		}
-		s.tool("etcdutl", command...)
+		s.restoreInto(&h.member, h.manifest, bump...)
 	}
+}
+
+func (s *site) restoreInto(member *launcher.Member, m manifest, flags ...string) {
+	command := slices.Concat([]string{"snapshot", "restore", s.path("snapshot.db")}, s.sharedFlags(member, m), flags)
+	if s.isSnapshotCopied {
+		command = append(command, "--skip-hash-check")
+	}
+	s.tool("etcdutl", command...)
 }
 
 // copy clones each host's volume for the target in the same position. The targets list only each other.
@@ -167,10 +191,11 @@ func (s *site) copy(a action) {
 
 // keep takes the copies of running members that a later rollback returns to.
 func (s *site) keep(a action) {
+	s.kept = s.written
 	for _, h := range s.all(a.hosts) {
 		h.kept = volume{manifest: h.manifest, origin: h.origin, isSole: len(h.members()) == 1}
-		h.copyTo(h.member.Data + ".kept")
-		h.keptChecksum = checksum(h.member.Data + ".kept")
+		h.copyTo(h.besides("kept"))
+		h.keptChecksum = checksum(h.besides("kept"))
 		h.hasWrittenSinceKeep = false
 	}
 }
@@ -179,7 +204,7 @@ func (s *site) rollback(a action) {
 	for _, h := range s.all(a.hosts) {
 		h.erase()
 		h.volume = h.kept
-		copyDir(h.member.Data+".kept", h.member.Data)
+		copyDir(h.besides("kept"), h.member.Data)
 		s.proveRollback(h)
 	}
 }

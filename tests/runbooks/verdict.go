@@ -38,6 +38,8 @@ func (o outcome) against(reference outcome) shortfall {
 	switch {
 	case o.done < reference.done:
 		return stuckRunbook
+	case o.intent != nil:
+		return o.againstIntent(reference)
 	case !reference.isSound():
 		return none
 	case len(o.histories) == 0:
@@ -109,7 +111,7 @@ type pair struct{ ours, theirs outcome }
 // difference returns the name of the listed difference that applies, if one does.
 func (p pair) difference() string {
 	for _, d := range differences {
-		if p.ours.against(p.theirs) != harmedOriginal && d.applies(p.ours, p.theirs) {
+		if p.ours.intent == nil && p.ours.against(p.theirs) != harmedOriginal && d.applies(p.ours, p.theirs) {
 			return d.name
 		}
 	}
@@ -167,6 +169,8 @@ func (r result) verdict() verdict {
 		return sharedRace
 	case r.shortfall() != none:
 		return worse
+	case r.ours.intent != nil && r.theirs.stuck == "":
+		return r.verdictOnIntent()
 	case r.ours.isSound() && r.theirs.against(r.ours) != none:
 		return better
 	case !r.theirs.isSound():
@@ -175,7 +179,10 @@ func (r result) verdict() verdict {
 	return equal
 }
 
-func (r result) isComparable() bool { return r.theirs.isSound() && r.verdict() != sharedRace }
+// isComparable does not need etcd to serve if the sequence states the intended data.
+func (r result) isComparable() bool {
+	return (r.theirs.isSound() || r.theirs.intent != nil && r.theirs.stuck == "") && r.verdict() != sharedRace
+}
 
 func (r result) String() string {
 	text := fmt.Sprintf("%s: %s", r.sequence.name, r.verdict())
@@ -256,6 +263,7 @@ func printVerdicts(out io.Writer, results []result) {
 	for _, d := range differences {
 		verdicts = append(verdicts, verdict(d.name))
 	}
+	verdicts = append(verdicts, refuses, lags, sameOther, bothRefuse)
 
 	table := launcher.NewTable(out, launcher.Left("Verdict or listed difference"), launcher.Right("Sequences"))
 	for _, v := range verdicts {
