@@ -24,6 +24,9 @@ pub enum Error {
     /// A file whose pages and rows are valid, but do not match its sum.
     #[error("its rows are not those of one commit")]
     MixedCommits,
+    /// The open file no longer ends with the last commit.
+    #[error("another program has overwritten {}, or the disk has lost its last commit", .0.display())]
+    Overwritten(PathBuf),
     #[error("storage {action} {}: {source}", .path.display())]
     Io { action: &'static str, path: PathBuf, r#source: std::io::Error },
     #[error("write {}: no space left on device", .0.display())]

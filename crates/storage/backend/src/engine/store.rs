@@ -31,7 +31,7 @@ use std::{
     fs::File,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -83,6 +83,8 @@ pub(super) struct DataFile {
     is_unwritable: AtomicBool,
     /// Whether a corrupt page has kept the inactive generation from being emptied.
     has_corrupt_spare: AtomicBool,
+    /// The number of the last commit that this process has made.
+    last_commit: AtomicUsize,
     /// The bytes that commits have freed since the file was opened.
     freed: AtomicU64,
     /// The last commit that `freed` includes.

@@ -8,7 +8,7 @@ mod sweep;
 
 use std::{fs, ops::ControlFlow};
 
-use api::ids::Revision;
+use api::ids::{RaftIndex, Revision, Term};
 use bytes::Bytes;
 
 use super::*;
@@ -33,6 +33,30 @@ fn empty() -> (tempfile::TempDir, LmdbBackend) {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     (dir, backend)
+}
+
+#[test]
+fn a_file_that_was_overwritten_in_place_is_neither_read_nor_changed() {
+    let put = |backend: &LmdbBackend, index| {
+        backend.commit(&crate::schema::meta::put_consistent(RaftIndex(index), Term(2)))
+    };
+    let (other_dir, other) = empty();
+    (1..9).for_each(|index| put(&other, index).unwrap());
+
+    for is_older in [true, false] {
+        let (dir, backend) = empty();
+        let file = dir.path().join(crate::home::DATA_NAME);
+        put(&backend, 1).unwrap();
+        let source = if is_older { &dir } else { &other_dir };
+        let copy = fs::read(source.path().join(crate::home::DATA_NAME)).unwrap();
+        put(&backend, 2).unwrap();
+
+        fs::write(&file, &copy).unwrap();
+        assert!(matches!(put(&backend, 3), Err(Error::Overwritten(_))));
+        assert!(!is_older || matches!(backend.read().err(), Some(Error::Overwritten(_))));
+        drop(backend);
+        assert!(fs::read(&file).unwrap() == copy);
+    }
 }
 
 pub(super) fn revision(main: i64) -> Bytes {

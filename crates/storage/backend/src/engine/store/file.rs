@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -188,6 +188,7 @@ impl DataFile {
             page_bytes,
             large_pages_from: options.large_pages_from,
             cache: Cache::new(options.cache_bytes),
+            last_commit: AtomicUsize::new(env.info().last_txn_id),
             env,
             state,
             gate: Arc::default(),
@@ -211,12 +212,24 @@ impl DataFile {
         Ok(file)
     }
 
+    /// Fails if the file's last commit is not `expected`, as after a `cp` over it. Otherwise LMDB
+    /// would continue from the copy, and the member would lack the writes in between. The caller
+    /// holds the map.
+    pub(super) fn check_own(&self, expected: fn(usize, usize) -> bool) -> Result<(), Error> {
+        let own = self.last_commit.load(Ordering::Acquire);
+        match expected(self.env.info().last_txn_id, own) {
+            true => Ok(()),
+            false => Err(Error::Overwritten(self.place.file())),
+        }
+    }
+
     /// Opens a read transaction on the last commit.
     pub(in crate::engine) fn view(self: &Arc<Self>) -> Result<LmdbRead, Error> {
         // The lock is recursive, because a thread may open a second transaction while `grow` waits
         // for its first.
         let map = self.gate.read_arc_recursive();
         map.check_mapped()?;
+        self.check_own(|found, own| found >= own)?;
 
         // This is read first, so that a concurrent commit counts as pinned.
         let freed_before = self.freed.load(Ordering::Acquire);

@@ -65,6 +65,7 @@ impl DataFile {
 
         loop {
             let map = self.map()?;
+            self.check_own(|found, own| found == own)?;
             let committed = self.env.write_txn().and_then(|mut txn| {
                 work(&mut txn)?;
                 txn.commit()
@@ -76,6 +77,7 @@ impl DataFile {
             }
 
             committed.map_err(|error| write_error(&self.place.file(), error))?;
+            self.last_commit.store(self.env.info().last_txn_id, Ordering::Release);
             self.count_freed(&map);
             self.note_length(&map);
             return self.extend_lock(&map);
