@@ -42,6 +42,14 @@ pub enum Error {
         "the backend has only applied entry {0} and is behind the start of the WAL: {RESTART_ADVICE}"
     )]
     BackendBehind(RaftIndex),
+    /// Somebody has put an older database in place of that of a reversible member.
+    #[error(
+        "database file ({} index {index}) does not match with snapshot (index {recorded}): it has \
+         replaced this member's own. To serve its data, restore it into a new data dir. To serve \
+         the member's data, move it away",
+        .path.display()
+    )]
+    OlderDatabase { path: PathBuf, index: RaftIndex, recorded: RaftIndex },
     #[error(transparent)]
     Tail(tail::Error),
     #[error("failed to access the WAL: {0}")]

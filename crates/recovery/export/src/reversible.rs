@@ -73,7 +73,7 @@ const DISK_FULL: &str = "the disk has too little free space for etcd's database"
 const HAS_V2: &str = "the v2 API has data, which etcd 3.6 and later do not support";
 const NOT_WRITTEN: &str = "etcd's database has not been written yet";
 const CHANGED: &str = "etcd's database is corrupt or unreadable, or another program has changed it";
-const FOREIGN: &str = "another database has replaced it, which the next start will use";
+const FOREIGN: &str = "another database has replaced it";
 const CORRUPT: &str = "the backend is corrupt";
 const TOO_LARGE: &str = "the backend is too large to be copied during a shutdown";
 
@@ -142,7 +142,7 @@ impl Mirror {
     ) -> Result<Mirror, Error> {
         let activity = Arc::new(WalActivity::new(log));
         let recorded = RaftIndex(activity.recorded.get());
-        let found = found::examine(&files, log, recorded);
+        let found = found::examine(&files, log, recorded).transpose()?;
         let written_ms = found.as_ref().and_then(|it| it.marked_ms).unwrap_or(modified_ms);
         let seen = match &found {
             Some(found) => found.replay(&files, log, applied, &activity)?,

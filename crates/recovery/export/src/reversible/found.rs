@@ -25,10 +25,16 @@ pub(super) struct Found {
     is_unmodified: bool,
 }
 
-/// Describes the file if it belongs to the WAL, whose newest snapshot is at `recorded`.
-pub(super) fn examine(files: &Files, log: &LogOutline, recorded: RaftIndex) -> Option<Found> {
+/// Describes the file if it belongs to the WAL, whose newest snapshot is at `recorded`. A
+/// member never leaves a file that is behind that snapshot, so such a file is an error.
+pub(super) fn examine(
+    files: &Files,
+    log: &LogOutline,
+    recorded: RaftIndex,
+) -> Option<Result<Found, Error>> {
     let Files { fs, snap_dir, .. } = files;
-    let file = received::open_unverified(&**fs, &snap_dir.join(DB_NAME)).ok()?;
+    let path = snap_dir.join(DB_NAME);
+    let file = received::open_unverified(&**fs, &path).ok()?;
     let buckets = image::cluster_buckets(&file).ok()?;
     let view = buckets.read().ok()?;
     let (index, term) = meta::read_consistent(&*view).ok()?.unwrap_or_default();
@@ -38,12 +44,18 @@ pub(super) fn examine(files: &Files, log: &LogOutline, recorded: RaftIndex) -> O
         Some(logged) => term == logged || term == Term(0),
         None => index < recorded && fs.exists(&received::received_path(snap_dir, recorded)).ok()?,
     };
+    // An empty file has nothing that an operator could want.
+    if !is_usable && RaftIndex(0) < index && index < recorded {
+        return Some(Err(Error::OlderDatabase { path, index, recorded }));
+    }
+
     let release = plan::release_of(&Membership::load(&*view, ClusterId(0), 0).ok()?);
-    is_usable.then(|| Found {
+    let found = Found {
         database: Database { index, bytes: file.size(), release },
         marked_ms: file.mark().map(|mark| mark.unix_ms),
         is_unmodified: file.is_unmodified(),
-    })
+    };
+    is_usable.then_some(Ok(found))
 }
 
 /// Returns whether `db` is an incomplete database, or one whose last entry is not `index`.

@@ -440,6 +440,26 @@ fn a_crash_forgets_neither_the_age_nor_a_membership_change_and_a_shutdown_settle
 }
 
 #[test]
+fn a_start_refuses_an_older_database_that_has_replaced_its_own() {
+    let mut case = Case::new();
+    case.log(&[membership_change(1), membership_change(2)]);
+    let mut older = Vec::new();
+    for index in 1..=2 {
+        older = case.fs.read("/db".as_ref()).unwrap();
+        case.apply(membership_change(index), None, true);
+        assert!(matches!(case.close(), Some(Step::Renewed)));
+    }
+    case.restart();
+
+    case.fs.open("/db".as_ref(), OpenMode::Truncate).unwrap().append(&older).unwrap();
+    let at = newest_snapshot(&case.fs, "/wal".as_ref()).unwrap().unwrap();
+    let log = Wal::read_keeping(&case.fs, "/wal".as_ref(), &at, Keep::NONE).unwrap();
+    let files = Files::new(Arc::new(case.fs.clone()), "/".into(), "/wal".into());
+    let refused = Mirror::open(files, &log.outline, case.facts.applied, 0, LIMITS);
+    assert!(matches!(refused, Err(Error::OlderDatabase { .. })));
+}
+
+#[test]
 fn a_shutdown_leaves_a_file_alone_on_which_etcd_has_started() {
     let mut case = Case::new();
     assert!(case.write(1).is_none());
