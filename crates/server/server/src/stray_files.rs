@@ -36,7 +36,9 @@ pub(crate) fn warn(settings: &Settings) {
     }
 
     for name in names(&root.join("member/snap")) {
-        let is_own = ["db", "oxetcd", "tmp"].iter().any(|start| name.starts_with(start))
+        let is_own = ["db", "oxetcd", "tmp", "data.mdb", backend::home::LOCK_NAME]
+            .iter()
+            .any(|start| name.starts_with(start))
             || [".snap", ".snap.db", ".snap.db.crc32c", ".tmp"]
                 .iter()
                 .any(|end| name.ends_with(end));

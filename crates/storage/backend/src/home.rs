@@ -29,7 +29,7 @@ pub const STORE_NAME: &str = "oxetcd";
 /// The name of the backend's file in any home but `member/snap`.
 pub const DATA_NAME: &str = "data.mdb";
 /// The file in the home that the process with the open backend has locked.
-pub(crate) const LOCK_NAME: &str = "LOCK";
+pub const LOCK_NAME: &str = "LOCK";
 
 /// Both formats have a meta page at the start and after the first page, with their magic number at
 /// this offset.
