@@ -149,6 +149,37 @@ fn members_that_start_empty_with_their_first_flags_join_a_restored_one() -> Resu
 }
 
 #[test]
+fn a_member_that_started_empty_too_early_leads_no_other_away_from_the_restored_one() -> Result<()> {
+    Cluster::with(options(3)?, async |cluster| {
+        let file = cluster.directory.join("snapshot");
+        Ctl::at(cluster, 0)?.prints("put key precious", 0, &[]).await?;
+        Ctl::at(cluster, 0)?.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        (0..2).try_for_each(|slot| cluster.member(slot).wipe())?;
+        restore(cluster, 2, &file, true)?;
+
+        // Each has its identity before it could ask the restored member.
+        for slot in [0, 1] {
+            cluster.member(slot).start()?;
+            Ctl::at(cluster, slot)?.prints("doctor", 20, &["no quorum has formed yet"]).await?;
+            cluster.member(slot).kill();
+        }
+        cluster.member(2).start()?;
+        Ctl::at(cluster, 2)?.prints("doctor", 20, &["no quorum has formed yet"]).await?;
+        (0..2).try_for_each(|slot| cluster.member(slot).start())?;
+        logged(cluster, &["it only needs an empty data directory again"]).await?;
+
+        (0..2).try_for_each(|slot| cluster.member(slot).wipe())?;
+        cluster.member(2).kill();
+        for (slot, finding) in [(0, "no quorum has formed yet"), (2, "cluster ID mismatch")] {
+            cluster.member(slot).start()?;
+            Ctl::at(cluster, slot)?.prints("doctor", 20, &[finding]).await?;
+        }
+        cluster.member(1).start()?;
+        Ctl::at(cluster, 1)?.prints("get key", 0, &["precious"]).await
+    })
+}
+
+#[test]
 fn members_that_start_empty_beside_one_that_etcd_restored_never_serve() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;

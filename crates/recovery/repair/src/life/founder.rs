@@ -1,16 +1,20 @@
-//! Stops a member that has founded its cluster empty, among members that were restored under the
-//! IDs of that founding. etcd's tool does that. Ours [changes them](crate::rules::restored).
+//! Stops a member that has founded its cluster empty, although a peer was restored.
 //!
-//! A restore writes the same first entries as a founding, so Raft sees matching logs and sends no
-//! snapshot. Only the revisions show the difference. An empty member is checked before its first
-//! publication, so it has never served, and one peer can stop it.
+//! etcd's tool writes the same IDs and first entries as a founding, so Raft sees matching logs and
+//! sends no snapshot. Only the revisions show the difference. Ours [changes the
+//! IDs](crate::rules::restored), but a majority of empty members would then serve without that peer.
+//! An empty member is checked before its first publication, so it has never served, and one peer
+//! can stop it.
 
 use api::ids::{MemberId, RaftIndex};
 use apply::Shared;
 use mutants::{Mutant, is_on};
 
 use super::{Outdated, PAUSE_MS, Running, Stop};
-use crate::reports::{MemberReport, Peer};
+use crate::{
+    reports::{MemberReport, Peer},
+    rules::survey::Seen,
+};
 
 /// The time for a peer that takes part in Raft to send its report. Its disk may be slow.
 const PRESENT_MS: u64 = 7_000;
@@ -73,7 +77,7 @@ async fn check_empty(host: &impl Running, leader: MemberId) -> Result<(), Stop> 
     refusal(&own, &others).map_or(Ok(()), |note| Err(Stop::Outdated(note)))
 }
 
-/// Returns the reports of the other members that run in this cluster.
+/// Returns the reports of the other members that run in this cluster, or in a restore of it.
 async fn ask_peers(host: &impl Running, leader: MemberId) -> Vec<MemberReport> {
     let view = host.view().await;
     let others = view.peers().into_iter().filter(|peer| peer.id != view.member);
@@ -81,9 +85,13 @@ async fn ask_peers(host: &impl Running, leader: MemberId) -> Vec<MemberReport> {
     let (mut seen, _) = host.survey(present, PRESENT_MS).await;
     seen.extend(host.survey(absent, ABSENT_MS).await.0);
 
-    let own_reports =
-        seen.into_iter().filter_map(|it| it.report.filter(|r| r.member == it.peer.id));
-    own_reports.filter(|it| it.cluster == view.cluster && it.is_running()).collect()
+    let report_of = |seen: &Seen| {
+        let report = seen.report.as_ref().filter(|it| it.is_running())?;
+        let is_member = report.cluster == view.cluster && report.member == seen.peer.id;
+        let is_restored = report.cluster.is_sibling_of(view.cluster) && seen.running().is_some();
+        (is_member || is_restored).then(|| report.clone())
+    };
+    seen.iter().filter_map(report_of).collect()
 }
 
 fn is_published(own: &MemberReport) -> bool {
@@ -96,14 +104,25 @@ fn refusal(own: &MemberReport, others: &[MemberReport]) -> Option<Outdated> {
         return None;
     }
 
-    // A peer that has committed even more entries has another log, which proves nothing.
-    let witness = others.iter().find(|it| it.commit <= own.commit && it.revision > own.revision)?;
+    // A peer that has committed even more entries has another log, which proves nothing. Neither
+    // does a restored one beside a cluster that has been written to.
+    let is_witness = |it: &&MemberReport| match it.cluster == own.cluster {
+        true => it.commit <= own.commit && it.revision > own.revision,
+        false => own.revision <= 1 && it.revision > 1,
+    };
+    let witness = others.iter().find(is_witness)?;
     let name = witness.own().map_or_else(|| witness.member.to_string(), Peer::label);
-    let evidence = format!(
-        "it started empty, while {name} started with restored data: the same Raft log has led to \
-         revision {} there, and only to {} here",
-        witness.revision, own.revision
-    );
+    let detail = match witness.cluster == own.cluster {
+        true => format!(
+            "the same Raft log has led to revision {} there, and only to {} here",
+            witness.revision, own.revision
+        ),
+        false => format!(
+            "to join cluster {}, it only needs an empty data directory again",
+            witness.cluster
+        ),
+    };
+    let evidence = format!("it started empty, while {name} started with restored data: {detail}");
     Some(Outdated { evidence, is_sole_voter: false })
 }
 
@@ -121,6 +140,10 @@ mod tests {
         let mut own = at(9, 5);
         assert_eq!(refusal(&own, &[at(9, 5), at(8, 4), at(10, 6)]), None);
         assert!(refusal(&own, &[at(9, 5), at(9, 6)]).is_some());
+
+        let restored = MemberReport { cluster: api::ids::ClusterId(0x1000), ..at(3, 8) };
+        assert!(refusal(&at(9, 1), std::slice::from_ref(&restored)).is_some());
+        assert_eq!(refusal(&own, &[restored]), None);
 
         own.client_urls.insert(own.member, vec!["http://own:2379".to_owned()]);
         assert_eq!(refusal(&own, &[at(9, 6)]), None);

@@ -9,6 +9,7 @@ use api::{
     raftpb::{Entry, HardState},
     walpb::Metadata,
 };
+use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
 use raft_node::bootstrap_entries;
 use repair::rules::restored;
@@ -63,17 +64,22 @@ async fn check_running_members(
     own: &Member,
     cluster: ClusterId,
 ) -> Result<Option<Identity>> {
-    let mut urls = urls.iter();
-    let (url, (running, known)) = loop {
-        let Some(url) = urls.next() else { return Ok(None) };
-        match client.cluster_of(url, PROBE).await {
-            // That member has just joined the restored ones, and has no list yet.
-            Ok((running, known)) if known.is_empty() && running.is_sibling_of(cluster) => {}
-            Ok(cluster) => break (url, cluster),
-            // The others need not have started yet.
-            Err(error) => tracing::debug!(url, %error, "failed to get cluster response"),
+    let ask = async |url| match client.cluster_of(url, PROBE).await {
+        // That member has just joined the restored ones, and has no list yet.
+        Ok((running, known)) if known.is_empty() && running.is_sibling_of(cluster) => None,
+        Ok((running, known)) => Some((url, running, known)),
+        // The others need not have started yet.
+        Err(error) => {
+            tracing::debug!(url, %error, "failed to get cluster response");
+            None
         }
     };
+    // A restored member comes first, because another may only have started empty before it.
+    let answers = join_all(urls.iter().map(String::as_str).map(ask)).await.into_iter().flatten();
+    let answer = answers.min_by_key(|(_, running, known)| {
+        restored::counterpart(own, cluster, *running, known).is_none()
+    });
+    let Some((url, running, known)) = answer else { return Ok(None) };
 
     let restored = restored::counterpart(own, cluster, running, &known).map(|it| it.id);
     let id = restored.unwrap_or(own.id);
