@@ -467,13 +467,15 @@ impl Mirror {
     }
 }
 
-/// Durably replaces `db`. The database is gone after a success, even if the backend cannot move.
+/// Durably replaces `db`. On a full disk the database is removed even if the backend cannot move.
 fn replace_with_backend(fs: &dyn Fs, snap_dir: &Path, backend: &dyn Backend) -> io::Result<()> {
-    if home::move_to_db(fs, snap_dir, Some(backend)).is_ok() {
-        return Ok(());
+    // A disk can be too full even for the lock's empty file.
+    match home::move_to_db(fs, snap_dir, Some(backend)) {
+        Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+        }
+        moved => return moved,
     }
 
-    // A disk can be too full even for the lock's empty file.
     if home::has_database(fs, snap_dir) {
         fs.remove(&snap_dir.join(DB_NAME))?;
     }

@@ -127,7 +127,10 @@ impl Backend for LmdbBackend {
 
     fn relocate(&self, to: &Path, rename: &dyn Fn() -> std::io::Result<()>) -> std::io::Result<()> {
         match &mut *self.defragmenter.lock() {
-            Some(it) => it.relocate(&self.current, to, rename).map_err(std::io::Error::other),
+            Some(it) => it.relocate(&self.current, to, rename).map_err(|error| match &error {
+                Error::Io { source, .. } => std::io::Error::new(source.kind(), error),
+                _ => std::io::Error::other(error),
+            }),
             None => rename(),
         }
     }
