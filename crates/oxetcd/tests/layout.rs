@@ -52,7 +52,7 @@ fn start_etcd(member: &Process) -> process::Process {
 #[test]
 fn every_start_leaves_the_backend_at_db() {
     let mut member = stopped(&[]);
-    let changes: [fn(&Process); 6] = [
+    let changes: [fn(&Process); 7] = [
         |_| {},
         |member| put_placeholder(member, "data"),
         |member| fs::remove_file(member.path(DB)).unwrap(),
@@ -65,13 +65,17 @@ fn every_start_leaves_the_backend_at_db() {
             member.copy(&["saved", DB]);
         },
         |member| member.check("utl export --data-dir data", 0, "Exported"),
+        |member| {
+            member.check("utl export --data-dir data", 0, "Exported");
+            fs::write(member.path(DB).with_extension("replaced"), home::stand_in()).unwrap();
+        },
     ];
     for change in changes {
         change(&member);
         member.restart();
         member.check("ctl get a", 0, "kept");
         assert_eq!(content(&member, "data"), Content::Backend);
-        assert!(!member.path(STORE).exists());
+        assert!(!member.path(STORE).exists() && !member.log().contains("non-snap file"));
         member.terminate();
     }
     assert!(member.path("data/member/snap/db.outdated").exists());
@@ -94,6 +98,17 @@ fn a_copy_of_db_restores_every_write_after_finalizing_too() {
         member.restart();
         member.check("ctl get a z --print-value-only", 0, "kept\nlater\nlast\n");
     }
+}
+
+#[test]
+fn finalizing_keeps_db_if_the_backend_is_gone() {
+    let mut member = stopped(&["--reversible-to=3.5"]);
+    member.restart();
+    fs::remove_dir_all(member.path(STORE)).unwrap();
+    member.check("ctl finalize-migration", 1, "moved, replaced or deleted");
+    member.terminate();
+    member.restart();
+    member.check("ctl get a", 0, "kept");
 }
 
 #[test]
@@ -131,6 +146,11 @@ fn db_keeps_etcds_format_for_the_programs_that_open_it() {
         member.check("ctl finalize-migration", 1, "needs member/snap/db in etcd's format");
         member.terminate();
         member.check(&format!("utl snapshot status {dir}/member/snap/db"), 0, "");
+
+        let fenced = datadir::DataDir::new(&member.path(dir), None);
+        fs::write(fenced.path_of::<datadir::Fence>(), "").unwrap();
+        fenced.drop_outdated_database().unwrap();
+        assert_eq!(content(&member, dir), Content::Database);
     }
 }
 

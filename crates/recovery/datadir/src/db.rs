@@ -14,7 +14,7 @@ use anyhow::Result;
 use backend::{
     Backend,
     engine::{LmdbBackend, LmdbOptions},
-    home::{self, Content, DB_NAME, STORE_NAME},
+    home::{self, Content, DB_NAME, OUTDATED_NAME, STORE_NAME},
     image::Image,
     mem::MemBackend,
     schema::read_consistent,
@@ -77,7 +77,7 @@ impl DataDir {
     }
 
     /// Moves a corrupt backend, if there is one, to a directory whose path it returns.
-    pub fn set_backend_aside(&self) -> Result<Option<PathBuf>> {
+    pub(crate) fn set_backend_aside(&self) -> Result<Option<PathBuf>> {
         let snap = self.snap();
         if !self.has_backend() {
             return Ok(None);
@@ -101,8 +101,8 @@ impl DataDir {
         let outdated = match home::content(&OsFs, &snap) {
             Content::Database | Content::Placeholder if self.is_reversible() => return Ok(None),
             Content::Database => {
-                rename(&snap.join(DB_NAME), &snap.join(OUTDATED_DB))?;
-                Some(OUTDATED_DB)
+                rename(&snap.join(DB_NAME), &snap.join(OUTDATED_NAME))?;
+                Some(OUTDATED_NAME)
             }
             Content::Backend if home::has_stored(&OsFs, &snap) => {
                 self.supersede(STORE_NAME, OUTDATED_STORE)?;
@@ -115,5 +115,4 @@ impl DataDir {
     }
 }
 
-const OUTDATED_DB: &str = "db.outdated";
 pub(crate) const OUTDATED_STORE: &str = "oxetcd.outdated";

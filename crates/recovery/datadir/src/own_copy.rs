@@ -22,6 +22,7 @@ use repair::readers::{
 use vfs::os::OsFs;
 
 use crate::{
+    db::fill_db,
     examine::open_checked,
     place::{DataDir, Held, rename},
     preflight::Repair,
@@ -44,15 +45,17 @@ impl fmt::Display for OwnCopy {
     }
 }
 
-impl OwnCopy {
-    /// Gives the database the name under which the next start imports it.
-    pub fn place(&self) -> Result<()> {
-        let adopted = self.database.as_ref().filter(|path| !path.ends_with(DB_NAME));
-        adopted.map_or(Ok(()), |path| rename(path, &path.with_file_name(DB_NAME)))
-    }
-}
-
 impl DataDir {
+    /// Sets the backend aside, so that the next start builds one from `copy`. Returns its new path.
+    pub fn fall_back_to(&self, copy: &OwnCopy) -> Result<Option<PathBuf>> {
+        let aside = self.set_backend_aside()?;
+        if let Some(adopted) = copy.database.as_ref().filter(|path| !path.ends_with(DB_NAME)) {
+            rename(adopted, &adopted.with_file_name(DB_NAME))?;
+        }
+        fill_db(&self.snap())?;
+        Ok(aside)
+    }
+
     /// Returns the copy if the WAL is intact and continues it. The database's keys are not read.
     pub fn own_copy(&self) -> Option<OwnCopy> {
         let log = Log::read(&OsFs, self.wal()).ok()?;

@@ -103,7 +103,8 @@ impl DataDir {
 
     /// Sets the backend aside if etcd has run since it was written, which leaves the same files as
     /// an export. If the cluster was recovered without this member, renames etcd's older database
-    /// instead, because etcd ignores the fence and would bring the old cluster back.
+    /// instead, because etcd ignores the fence and would bring the old cluster back. A manager would
+    /// delete the directory then, so under one the file stays.
     pub fn drop_outdated_database(&self) -> Result<()> {
         self.drop_outdated(false)
     }
@@ -137,7 +138,9 @@ impl DataDir {
             Ok(true) => self.supersede(STORE_NAME, EXPORTED_NAME),
             // A member that still runs does this at its next start.
             Ok(false)
-                if self.path_of::<Fence>().exists() && engine::hold(&self.store()).is_ok() =>
+                if self.path_of::<Fence>().exists()
+                    && self.manager().is_none()
+                    && engine::hold(&self.store()).is_ok() =>
             {
                 let snap = self.snap();
                 rename(&snap.join(DB_NAME), &snap.join("db.fenced"))?;

@@ -24,6 +24,8 @@ use crate::{
 
 /// The name of etcd's database or of the backend in `member/snap`.
 pub const DB_NAME: &str = "db";
+/// The name of data that stood at `db`, and that the member no longer uses.
+pub const OUTDATED_NAME: &str = "db.outdated";
 /// The name of the backend's other home in `member/snap`.
 pub const STORE_NAME: &str = "oxetcd";
 /// The name of the backend's file in any home but `member/snap`.

@@ -193,8 +193,7 @@ fn without_peer(member: &MemberDir, why: anyhow::Error) -> Result<String> {
     })?;
 
     let _stopped = vfs::os::renames_open_files(&dir.snap()).then_some(member.stopped()?);
-    let aside = dir.set_backend_aside()?;
-    copy.place()?;
+    let aside = dir.fall_back_to(&copy)?;
 
     let compared = match equal {
         0 => "but the old backend has no readable key to compare it with".to_owned(),

@@ -87,13 +87,14 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Honours `--reversible-to` at the first start on a backend that a restore has written.
+/// Honours `--reversible-to`, or its default under a manager, at the first start on a backend that
+/// a restore has written.
 pub(crate) fn prepare_reversible(settings: &Settings) -> Result<()> {
     let dir = settings.dir();
     let is_unused = |log: Log<'_>| {
         log.term == Term(TERM) && log.first > RaftIndex(0) && log.first == log.last.index
     };
-    let is_due = !settings.config.reversible_to().is_empty()
+    let is_due = (!settings.config.reversible_to().is_empty() || dir.manager().is_some())
         && !dir.is_reversible()
         && dir.has_current_backend()
         && dir.roster().is_empty()

@@ -172,6 +172,12 @@ fn install(dir: &Path, keeps_db: bool) -> Result<(), Error> {
     if !home::has_stored(&OsFs, dir) {
         OsFs.remove_dir_all(&store).map_err(io("remove", &store))?;
     }
+    // The old file of an interrupted swap would return as soon as `db` is missing.
+    let replaced = home::replaced(&dir.join(DB_NAME));
+    if replaced.exists() {
+        let outdated = dir.join(home::OUTDATED_NAME);
+        fs::rename(&replaced, outdated).map_err(io("rename", &replaced))?;
+    }
     if keeps_db {
         return rename(dir, UNFINISHED_NAME, STORE_NAME);
     }
