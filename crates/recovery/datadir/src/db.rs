@@ -98,8 +98,9 @@ impl DataDir {
     /// nothing may take that for current.
     pub fn settle(&self, backend: &dyn Backend) -> Result<Option<PathBuf>> {
         let snap = self.snap();
+        let keeps_db = self.is_reversible() || self.manager().is_some();
         let outdated = match home::content(&OsFs, &snap) {
-            Content::Database | Content::Placeholder if self.is_reversible() => return Ok(None),
+            Content::Database | Content::Placeholder if keeps_db => return Ok(None),
             Content::Database => {
                 rename(&snap.join(DB_NAME), &snap.join(OUTDATED_NAME))?;
                 Some(OUTDATED_NAME)

@@ -73,7 +73,8 @@ const DISK_FULL: &str = "the disk has too little free space for etcd's database"
 const HAS_V2: &str = "the v2 API has data, which etcd 3.6 and later do not support";
 const NOT_WRITTEN: &str = "etcd's database has not been written yet";
 const CHANGED: &str = "etcd's database is corrupt or unreadable, or another program has changed it";
-const FOREIGN: &str = "another database has replaced it";
+const FOREIGN: &str =
+    "another database has replaced it: move that away, unless you are restoring this member";
 const CORRUPT: &str = "the backend is corrupt";
 const TOO_LARGE: &str = "the backend is too large to be copied during a shutdown";
 
@@ -241,6 +242,7 @@ impl Mirror {
         self.check_claim().ok()?;
         if self.status.database.is_err() && self.is_foreign() {
             let is_known = self.status.failure.replace(FOREIGN.to_owned()) == Some(FOREIGN.into());
+            self.status.database = Err(FOREIGN.to_owned());
             let path = self.files.snap_dir.join(DB_NAME);
             return (!is_known)
                 .then(|| Step::Failed(failed("renew", &path)(io::Error::other(FOREIGN))));

@@ -186,7 +186,9 @@ async fn a_missing_backend_fails_the_start() {
     rig.stop(follower).await;
     std::fs::remove_file(snap_dir.join("db")).unwrap();
     let error = rig.try_start(follower, rig.settings(follower)).await.unwrap_err().to_string();
-    assert!(error.starts_with("database file (") && error.contains(") of the backend is missing"));
+    assert!(
+        error.starts_with("database file (") && error.contains("/db) of the backend is missing")
+    );
     // The failed start must not leave a backend that looks valid.
     let store = LmdbBackend::open(&snap_dir.join("oxetcd"), Default::default()).unwrap();
     let view = store.read().unwrap();

@@ -148,7 +148,10 @@ pub(super) fn restore(
     let reached = format!("all writes up to revision {revision} (Raft term {term}, index {index})");
     match tail {
         Ok(tail) => {
-            eprintln!("Restored {reached}, including those in the member's WAL.");
+            eprintln!(
+                "Restored {reached}, including those in the member's WAL. To get only the state of \
+                 the file, restore a copy of it from another directory."
+            );
             if let Some(warning) = tail.warning() {
                 eprintln!(
                     "Warning: {warning} To keep them, restore again with an --initial-cluster that \

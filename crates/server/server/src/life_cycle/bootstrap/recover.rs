@@ -313,6 +313,9 @@ fn check_covered(backend: &dyn Backend, dir: &datadir::DataDir, newest: u64) -> 
         let path = dir.backend_file();
         let remedy = dir.rebuild_advice();
         if applied == 0 {
+            // This start has created an empty backend, at a path that the member may never have had.
+            let path =
+                if dir.is_reversible() { path } else { dir.snap().join(backend::home::DB_NAME) };
             bail!("database file ({}) of the backend is missing; {remedy}", path.display());
         }
 

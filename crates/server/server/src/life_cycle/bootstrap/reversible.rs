@@ -87,7 +87,14 @@ pub(super) fn open(
     let dir = settings.dir();
     if let Some(manager) = dir.manager() {
         tracing::info!(manager, "keeping member/snap/db in etcd's format for another program");
-        mark(settings, given(settings).unwrap_or(export::OLDEST))?;
+        // A member must also start on a full disk. Its `db` then stays as it is.
+        if let Err(error) = mark(settings, given(settings).unwrap_or(export::OLDEST)) {
+            conditions::event!(
+                WARN, Start,
+                error = %format!("{error:#}"),
+                "failed to make the member reversible; the next start tries again"
+            );
+        }
     }
     let Some(marker) = dir.read::<Reversible>()? else { return Ok(None) };
     let release = Version::parse(&marker.release)
