@@ -5,6 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use futures_util::FutureExt as _;
 use http::{Extensions, Request};
 use hyper::{body::Incoming as Received, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
@@ -14,6 +15,7 @@ use crate::{
     application::Application,
     base::{Io, limits::SILENCE},
     body::Incoming,
+    close::{LAST_RESPONSES, close},
     half_close::{HalfClose, Unanswered},
 };
 
@@ -49,16 +51,22 @@ pub(crate) async fn serve<S: Io, A: Application>(
 
     let mut builder = http1::Builder::new();
     crate::base::limits::http1_server(&mut builder);
-    let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
-    tokio::pin!(connection);
+    let mut connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
     tokio::select! {
-        ended = connection.as_mut() => ended,
-        true = is_silent => Ok(()),
-        () = stopping => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
+        ended = &mut connection => return ended,
+        true = is_silent => return Ok(()),
+        () = stopping => std::pin::Pin::new(&mut connection).graceful_shutdown(),
     }
+
+    // An idle connection ends at once. Its client may not look at it before its next request.
+    if let Some(ended) = (&mut connection).now_or_never() {
+        return ended;
+    }
+    (&mut connection).await?;
+    if let Some(stream) = connection.into_parts().map(|parts| parts.io.into_inner()) {
+        close(stream, LAST_RESPONSES).await;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod application;
 mod authority;
 pub mod base;
 mod body;
+mod close;
 mod connection;
 pub mod framing;
 pub mod grpc;

@@ -6,6 +6,7 @@ use http::{Extensions, HeaderValue, Request, Response, request::Parts};
 use tokio::{
     io::{AsyncReadExt as _, DuplexStream},
     task::JoinHandle,
+    time::sleep,
 };
 use tonic::body::Body;
 
@@ -14,9 +15,13 @@ use crate::{
     h2::frames::{HEAD_BYTES, Head, PREFACE},
 };
 
-/// Responds with the request's authority, path and `x-` headers. Never responds to `/unread`.
+/// Responds with the request's authority, path and `x-` headers. Never responds to `/unread`, and
+/// to `/late` only after it has begun to stop.
 #[derive(Clone)]
 struct Echo;
+
+/// The age of a connection at which its application stops.
+const STOP_TIME: Duration = Duration::from_secs(1000 * 3600);
 
 impl Application for Echo {
     type Method = Infallible;
@@ -24,6 +29,9 @@ impl Application for Echo {
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         if request.uri().path() == "/unread" {
             pending::<()>().await;
+        }
+        if request.uri().path() == "/late" {
+            sleep(2 * STOP_TIME).await;
         }
         let mut response = Response::new(Body::empty());
         let authority = request.uri().authority().map_or("", |authority| authority.as_str());
@@ -55,7 +63,7 @@ impl Application for Echo {
     }
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
-        pending()
+        sleep(STOP_TIME)
     }
 }
 

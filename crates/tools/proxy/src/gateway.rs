@@ -12,7 +12,11 @@ use go_flags::flag::{Flag, Flags, Kind};
 use pick::{Remote, Remotes};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    net::{TcpListener, TcpStream},
+    io::{AsyncWriteExt as _, copy, sink},
+    net::{
+        TcpListener, TcpStream,
+        tcp::{ReadHalf, WriteHalf},
+    },
     task::JoinSet,
 };
 
@@ -159,8 +163,19 @@ fn is_permanent(error: &io::Error) -> bool {
 async fn forward(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration) {
     let Some(mut member) = connect(&remotes, retry).await else { return };
     tune(&client);
-    if let Err(error) = tokio::io::copy_bidirectional(&mut client, &mut member).await {
+    let (from_client, to_client) = client.split();
+    let (from_member, to_member) = member.split();
+    tokio::join!(relay(from_client, to_member), relay(from_member, to_client));
+}
+
+/// Copies one direction. After a failure it reads on, because closing a socket that still receives
+/// data would reset it, and discard the rest of the other direction.
+async fn relay(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) {
+    let copied = copy(&mut from, &mut to).await;
+    let _gone = to.shutdown().await;
+    if let Err(error) = copied {
         tracing::debug!(%error, "connection ended");
+        let _gone = copy(&mut from, &mut sink()).await;
     }
 }
 

@@ -43,6 +43,7 @@ use crate::{
         limits::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES},
     },
     body::Incoming,
+    close::{LAST_RESPONSES, close},
     connection::{Broken, Settings},
     grpc,
     payload::Payload,
@@ -230,12 +231,17 @@ impl<S: Io, A: Application> Connection<S, A> {
     pub(crate) async fn serve(self: Box<Self>) -> Result<(), Broken> {
         let outgoing = self.outgoing.clone();
         let ended = self.await;
-        if let Err(Broken::TooManyPings) = ended {
-            outgoing.lock().reject_pings();
-            let close = poll_fn(|cx| outgoing.lock().poll_close(cx));
-            // The connection closes whether or not the client receives the GOAWAY.
-            let _gone = tokio::time::timeout(CLOSE_TIMEOUT, close).await;
-        }
+        let limit = match ended {
+            Ok(()) => LAST_RESPONSES,
+            Err(Broken::TooManyPings) => {
+                outgoing.lock().reject_pings();
+                CLOSE_TIMEOUT
+            }
+            Err(_) => return ended,
+        };
+
+        outgoing.lock().stop_following();
+        close(Socket(outgoing), limit).await;
         ended
     }
 

@@ -71,7 +71,7 @@ pub(super) struct Outgoing<S> {
 }
 
 /// The connection as the HTTP/2 library sees it.
-pub(super) struct Socket<S>(Arc<Mutex<Outgoing<S>>>);
+pub(super) struct Socket<S>(pub(super) Arc<Mutex<Outgoing<S>>>);
 
 impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// Wraps an unread `stream`. The second result is for the task that flushes it.
@@ -187,29 +187,17 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         self.pings.as_mut().is_some_and(|pings| pings.end_turn(has_calls))
     }
 
+    /// Lifts the limit on reading, for a connection that only discards its input from now on.
+    pub(super) fn stop_following(&mut self) {
+        self.read_budget = usize::MAX;
+        self.pings = None;
+        self.arrivals = None;
+    }
+
     /// Tells a client that it pings too often.
     pub(super) fn reject_pings(&mut self) {
         if let Some(pings) = &self.pings {
             pings.reject(&mut self.buffer);
-        }
-    }
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
-    /// Sends the buffer, and then reads until the client closes. Closing with unread data would
-    /// reset the connection, and the client could lose what was sent.
-    pub(super) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.buffer.is_empty() {
-            ready!(self.poll_flush(cx))?;
-        }
-        ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
-        let mut bytes = [0; 1024];
-        loop {
-            let mut read = ReadBuf::new(&mut bytes);
-            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
-            if read.filled().is_empty() {
-                return Poll::Ready(Ok(()));
-            }
         }
     }
 }
