@@ -8,7 +8,7 @@ use api::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
     AuthUserDeleteRequest, AuthUserGrantRoleRequest, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseTimeToLiveRequest, MemberListRequest,
-    PutRequest, RangeRequest, WatchCreateRequest,
+    PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
 use client::{
     client::Client,
@@ -135,6 +135,62 @@ async fn a_gateway_forwards_connections_and_skips_failed_endpoints() {
     let log = gateway.log();
     assert_eq!(log.matches("deactivated endpoint").count(), 1, "{log}");
     assert_eq!(get(gateway.port(), "/health").0, 200);
+}
+
+#[test]
+fn a_gateway_does_not_reset_a_client_whose_member_has_closed() {
+    use std::io::{Read as _, Write as _};
+
+    let member = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = member.local_addr().unwrap().to_string();
+    let line = "gateway start --listen-addr=127.0.0.1:{0} --endpoints";
+    let arguments = line.split(' ').map(str::to_owned).chain([address]).collect();
+    let gateway = Process::start(arguments, "ready to proxy client requests");
+
+    let mut client = std::net::TcpStream::connect(gateway.address()).unwrap();
+    member.accept().unwrap().0.write_all(b"response").unwrap();
+    client.peek(&mut [0]).unwrap();
+    // This is more than the sockets can buffer, so the gateway fails to pass it on.
+    client.write_all(&vec![0; 32 << 20]).unwrap();
+    let mut response = String::new();
+    client.read_to_string(&mut response).unwrap();
+    assert_eq!(response, "response");
+}
+
+/// Returns a transaction of `count` operations, which each contain `inner`.
+fn wide(count: usize, inner: Option<TxnRequest>) -> TxnRequest {
+    let request = inner.map(api::etcdserverpb::request_op::Request::RequestTxn);
+    TxnRequest { success: vec![RequestOp { request }; count], ..Default::default() }
+}
+
+/// Returns the most memory that a process has had, in bytes.
+fn peak_memory(process: &Process) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.child.pid())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<usize>().unwrap() << 10
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_operations_of_a_transaction_are_counted_before_they_are_decoded() {
+    const COUNT: usize = 700_000;
+    let member = Process::member(&["--client-memory-bytes=33554432"]);
+    let proxy = proxy_of(&member.address(), &[]);
+    for process in [&member, &proxy] {
+        let client = client_of(process).await;
+        client.txn(wide(0, None)).await.unwrap();
+        let before = peak_memory(process);
+        for txn in [wide(COUNT, None), wide(1, Some(wide(COUNT, None)))] {
+            let refused = client.txn(txn).await.unwrap_err();
+            assert!(refused.is(api::error::Error::TooManyOps), "{refused}");
+        }
+        let growth = peak_memory(process) - before;
+        assert!(growth < COUNT * size_of::<RequestOp>() / 2, "{growth}");
+    }
+
+    // This is within `--max-txn-ops`, and only reads.
+    let tree = (0..4).fold(wide(0, None), |inner, _| wide(20, Some(inner)));
+    let refused = client_of(&member).await.txn(tree).await.unwrap_err();
+    assert!(refused.message().contains("the request needs"), "{refused}");
 }
 
 #[test]

@@ -9,6 +9,7 @@
 //! Invariants: [`decode`] returns a well-formed message, and [`encode`] returns a single line.
 
 mod decode;
+mod elements;
 mod encode;
 mod incremental;
 mod lenient;
@@ -18,6 +19,7 @@ mod text;
 mod token;
 
 pub use decode::decode;
+pub use elements::Elements;
 pub use encode::{encode, write_string};
 pub use incremental::Encoder;
 pub use lenient::decode_leniently;

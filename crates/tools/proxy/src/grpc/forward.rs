@@ -1,14 +1,21 @@
 //! Forwards the calls of every service but KV, Watch and Lease without decoding them.
 
+use api::method::Method;
 use bytes::{Buf, Bytes, BytesMut};
 use client::client::Client;
+use go_text::protojson::{self, Elements};
 use http::{HeaderMap, Request, Response, Uri, Version, header};
 use http_body_util::{BodyExt as _, Full};
 use http_stack::grpc::{self, PREFIX_BYTES};
 use tonic::{Status, body::Body};
 
+use super::upstream::{known, status};
+
 /// The size limit of a request, which is the default of etcd's gRPC library.
 pub(crate) const REQUEST_MAX: usize = 4 << 20;
+/// The most operations and comparisons in a transaction. The proxy does not know `--max-txn-ops`,
+/// but fewer operations with a key fit into the default of `--max-send-bytes`.
+const OPERATIONS_MAX: usize = 1 << 18;
 /// The headers that are forwarded to the cluster.
 const HEADERS: [&str; 10] = [
     "content-type",
@@ -79,6 +86,18 @@ pub(crate) async fn forward(
         *response.body_mut() = Body::new(body);
     }
     Ok(response)
+}
+
+/// Reads a transaction, and refuses it before it is decoded if that would take too much memory.
+pub(crate) async fn count_operations(request: Request<Body>) -> Result<Request<Body>, Status> {
+    let (parts, body) = request.into_parts();
+    let message = read_message(body).await?;
+    let txn = protojson::method(Method::Txn.path()).expect("the method is one of etcd's");
+    let elements = Elements::of(txn.input, message.get(PREFIX_BYTES..).unwrap_or_default());
+    if elements.messages > OPERATIONS_MAX {
+        return Err(status(known(api::error::Error::TooManyOps)));
+    }
+    Ok(Request::from_parts(parts, Body::new(Full::new(message))))
 }
 
 /// Reads the only message of a call, with its prefix.

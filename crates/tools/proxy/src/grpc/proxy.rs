@@ -226,6 +226,12 @@ impl Proxy {
     async fn dispatch(&self, path: &str, stream: bool, request: Request<Body>) -> Response<Body> {
         let (service, _) = split_path(path);
         let Ok(response) = match service {
+            "etcdserverpb.KV" if path == Method::Txn.path() => {
+                match forward::count_operations(request).await {
+                    Ok(request) => self.kv.clone().call(request).await,
+                    Err(status) => Ok(status.into_http()),
+                }
+            }
             "etcdserverpb.KV" => self.kv.clone().call(request).await,
             "etcdserverpb.Watch" => self.watch.clone().call(request).await,
             "etcdserverpb.Lease" => self.lease.clone().call(request).await,

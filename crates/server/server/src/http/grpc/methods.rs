@@ -19,6 +19,7 @@ use member_runtime::{auth::Caller, common::Failure, handle::Handle, telemetry::a
 use self::Flag::*;
 use super::{
     Call,
+    decode::Decoder,
     requests::Input,
     responses::{IntoOutput as _, Output},
 };
@@ -124,7 +125,8 @@ macro_rules! methods {
                     input: Input,
                 ) -> BoxFuture<'a, Result<Output, Failure>> {
                     Box::pin(async move {
-                        let request = methods!(@request $kind input);
+                        let request =
+                            methods!(@request $kind input Decoder::new(Method::$name, member));
                         methods!(@redirect $kind call request);
                         $($before(member, &request).await?;)?
                         authorize(Method::$name, member, &call.caller).await?;
@@ -138,8 +140,8 @@ macro_rules! methods {
             })+}
         }
     };
-    (@request BidiStream $input:ident) => { $input.stream() };
-    (@request $kind:ident $input:ident) => { $input.single().await? };
+    (@request BidiStream $input:ident $decoder:expr) => { $input.stream($decoder) };
+    (@request $kind:ident $input:ident $decoder:expr) => { $input.single($decoder).await? };
     (@redirect Unary $call:ident $request:ident) => {
         if let Some(redirect) = &$call.redirect {
             redirect.check_call(&$request)?;

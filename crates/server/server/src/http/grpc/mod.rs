@@ -6,6 +6,7 @@
 //!   and the web console use it too.
 //! - `fast_path.rs` takes the whole request from the connection, and writes to the HTTP/2 stream.
 
+mod decode;
 pub(super) mod fast_path;
 pub(crate) mod methods;
 mod requests;

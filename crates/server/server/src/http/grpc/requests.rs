@@ -9,7 +9,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use api::error::{Code, Error};
+use api::error::Code;
 use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
 use futures_util::{FutureExt as _, future::BoxFuture, stream};
@@ -20,7 +20,7 @@ use http_stack::{
 };
 use hyper::body::Body as _;
 use member_runtime::{
-    calls::{Connection, Limit, Need, Reservation},
+    calls::{self, Connection, Limit, Need, Reservation},
     common::{BadInput, Failure},
     telemetry::metrics::{self, Traffic},
 };
@@ -30,6 +30,7 @@ use tonic::body::Body;
 
 use super::{
     BUFFER_BYTES, Call,
+    decode::Decoder,
     methods::{Kind, Row as _},
 };
 use crate::services::{Messages, failure};
@@ -60,24 +61,31 @@ impl Input {
     }
 
     /// Returns the first message. Any others are checked and discarded.
-    pub(super) async fn single<M: Message + Default>(self) -> Result<M, Failure> {
+    pub(super) async fn single<M: Message + Default>(self, decoder: Decoder) -> Result<M, Failure> {
+        let charge =
+            |bytes| calls::note(|call| call.reserve(bytes, Need::Ordinary)).unwrap_or(Ok(()));
         let mut requests = match self {
-            Input::Whole(message) => return decode(message),
+            Input::Whole(message) => return decoder.decode(message, charge),
             Input::Body(requests) => requests,
         };
+
         let first = poll_fn(|cx| requests.poll_message(cx)).await?;
-        let first = decode(first.ok_or_else(|| internal("Missing request message."))?)?;
+        let first = first.ok_or_else(|| internal("Missing request message."))?;
+        let first = decoder.decode(first, charge)?;
         while let Some(message) = poll_fn(|cx| requests.poll_message(cx)).await? {
-            decode::<M>(message)?;
+            decoder.decode::<M>(message, charge)?;
         }
         Ok(first)
     }
 
-    /// Returns all messages as a stream.
-    pub(super) fn stream<M: Message + Default>(self) -> Messages<M> {
+    /// Returns all messages as a stream. Its service keeps none of their lists, so their memory
+    /// need only be available.
+    pub(super) fn stream<M: Message + Default>(self, decoder: Decoder) -> Messages<M> {
         let Input::Body(mut requests) = self else { unreachable!("a stream has no fast path") };
         Box::pin(stream::poll_fn(move |cx| {
-            requests.poll_message(cx).map(|next| next.transpose().map(|message| decode(message?)))
+            let next = ready!(requests.poll_message(cx)).transpose();
+            let charge = |bytes| requests.connection.hold(0).grow_to(bytes, Need::Ordinary);
+            Poll::Ready(next.map(|message| decoder.decode(message?, charge)))
         }))
     }
 }
@@ -91,15 +99,6 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), Failure> {
         }
         _ => Ok(()),
     }
-}
-
-/// Decodes a request. A transaction that is nested too deeply for the decoder gets the same error
-/// as one that is nested too deeply for validation.
-fn decode<M: Message + Default>(message: Bytes) -> Result<M, Failure> {
-    M::decode(message).map_err(|error| match api::error::is_nested_too_deeply(&error) {
-        true => Error::TooManyOps.into(),
-        false => failure(Code::Internal, error.to_string()),
-    })
 }
 
 fn internal(text: &'static str) -> Failure {
