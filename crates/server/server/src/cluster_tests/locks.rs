@@ -198,6 +198,51 @@ async fn a_cancelled_retry_does_not_release_what_the_first_call_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_call_whose_key_another_has_withdrawn_joins_the_queue_again() {
+    check(true, async |door| {
+        let first = door.waiting().await;
+        drop(door.waiting().await);
+        eventually("the key is withdrawn", || !door.has_key()).await;
+        door.release().await;
+        first.await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn while_a_peer_may_run_etcd_only_a_key_that_waits_behind_another_is_withdrawn() {
+    let mut rig = Rig::new(3).launch().await;
+    settle_survey(&rig, rig.handle(1)).await;
+    rig.stop(3).await;
+    rig.stop(1).await;
+    rig.start_ready(1).await;
+    rig.make_leader(1).await;
+
+    let door = Door { rig: &rig, member: rig.handle(1), is_election: false };
+    let keeps_key = async |call| {
+        drop(call);
+        door.member.progress().wait_undelayed().await;
+        door.has_key()
+    };
+    for lease in [1, 2] {
+        door.member.proposer.propose(grant(lease, 600)).await.unwrap();
+    }
+    door.call(1).await;
+    assert!(!keeps_key(door.waiting().await).await);
+
+    let has_its_turn = door.waiting().await;
+    door.release().await;
+    assert!(keeps_key(has_its_turn).await);
+
+    let request = UnlockRequest { key: "door/2".into() };
+    lock::unlock(door.member, &Caller::default(), request).await.unwrap();
+    let mut writes = door.call(2);
+    assert!(writes.as_mut().now_or_never().is_none());
+    assert!(keeps_key(writes).await);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_call_of_the_holder_releases_nothing() {
     check(true, async |door| {
         door.release().await;

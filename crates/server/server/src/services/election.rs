@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{
     Messages, Result, failure,
     session::{
-        Contender, Session, created_at, first_created, prefix_of, put_op, release, session_key,
+        Session, contend, created_at, first_created, prefix_of, put_op, release, session_key,
     },
 };
 
@@ -37,7 +37,7 @@ pub(crate) async fn campaign(
     let lease = session.lease(lease).await?;
     let prefix = prefix_of(&name);
     let key = session_key(&prefix, lease);
-    let won = Contender::new(session, prefix, &key, lease, Some(value)).await?.win().await?;
+    let won = contend(session, &prefix, &key, lease, Some(value)).await?;
     let (place, _) = won.ok_or_else(not_leader)?;
     let leader = Some(LeaderKey { name, key, rev: place.created, lease });
     Ok(CampaignResponse { header: place.header, leader })

@@ -9,7 +9,7 @@ use member_runtime::{auth::Caller, handle::Handle};
 
 use super::{
     Result, failure,
-    session::{Contender, Session, prefix_of, session_key},
+    session::{Session, contend, prefix_of, session_key},
 };
 
 pub(crate) async fn lock(
@@ -21,7 +21,7 @@ pub(crate) async fn lock(
     let lease = session.lease(request.lease).await?;
     let prefix = prefix_of(&request.name);
     let key = session_key(&prefix, lease);
-    let won = Contender::new(session, prefix, &key, lease, None).await?.win().await?;
+    let won = contend(session, &prefix, &key, lease, None).await?;
     let (_, header) = won.ok_or_else(|| failure(Code::Unknown, "mutex: session is expired"))?;
     Ok(LockResponse { header, key })
 }

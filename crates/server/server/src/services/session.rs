@@ -121,7 +121,7 @@ impl Session {
         let mut watch = self.watch(KeyRange::Single(key), from).await?;
         loop {
             let (_, events) = watch.next().await?;
-            if events.iter().any(|event| event.r#type == EventType::Delete as i32) {
+            if events.iter().any(is_deletion) {
                 return Ok(());
             }
         }
@@ -152,6 +152,10 @@ fn as_unknown(error: Failure) -> Failure {
         return error;
     }
     error.with_code(Code::Unknown)
+}
+
+fn is_deletion(event: &Event) -> bool {
+    event.r#type == EventType::Delete as i32
 }
 
 /// Returns the key of a session. A negative lease ID keeps its sign.
@@ -260,13 +264,50 @@ impl Place {
 /// The first write of a call's key. It outlives a cancelled call, because it may be applied anyway.
 type Entry = Shared<BoxFuture<'static, Result<Place>>>;
 
+/// How a wait for a name has ended.
+enum Turn {
+    /// Has the header of the request that found the key to be the oldest.
+    Won(Place, Option<ResponseHeader>),
+    /// The key was deleted, or its lease has ended.
+    Lost,
+    /// Another call with the same lease has written the key, and may then have withdrawn it.
+    Withdrawn,
+}
+
+/// Writes a key and waits until all older ones under `prefix` are deleted. Returns `None` if the
+/// key is deleted meanwhile, unless another call may have withdrawn it, in which case this one
+/// joins the queue again. Without a `value`, a new key is empty and an existing one keeps its
+/// value.
+pub(super) async fn contend(
+    mut session: Session,
+    prefix: &Bytes,
+    key: &Bytes,
+    lease: i64,
+    value: Option<Bytes>,
+) -> Result<Option<(Place, Option<ResponseHeader>)>> {
+    let mut is_repeated = false;
+    loop {
+        let contender = Contender::new(session, prefix.clone(), key, lease, value.clone()).await?;
+        session = contender.session.clone();
+        match contender.win().await {
+            Ok(Turn::Won(place, header)) => return Ok(Some((place, header))),
+            Ok(Turn::Lost) => return Ok(None),
+            Ok(Turn::Withdrawn) => is_repeated = true,
+            Err(error) if is_repeated && error.message() == Error::LeaseNotFound.message() => {
+                return Ok(None);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
 /// One call's claim to a name. Its key is withdrawn if the call fails, times out or is cancelled.
 ///
 /// All calls with one lease share the key, and none may delete it once another, on any member, has
 /// reported success. So every call writes the key, and only the last writer may withdraw it. A call
 /// that finds the key already the oldest does so only if all earlier writers are known to have
 /// failed, and a winner that is not the last writer writes it again.
-pub(super) struct Contender {
+struct Contender {
     /// The [lasting](Session::lasting) session, for everything that follows `entry`.
     session: Session,
     prefix: Bytes,
@@ -277,8 +318,7 @@ pub(super) struct Contender {
 }
 
 impl Contender {
-    /// Without a `value`, a new key is empty and an existing one keeps its value.
-    pub(super) async fn new(
+    async fn new(
         writer: Session,
         prefix: Bytes,
         key: &Bytes,
@@ -310,8 +350,10 @@ impl Contender {
         let key = key.clone();
         let withdrawal = Some(Withdrawal {
             session: session.clone(),
+            prefix: prefix.clone(),
             key: key.clone(),
             entry: entry.clone(),
+            has_waited: false,
             receipt,
             ticket: session.member.contenders.enter(&key),
             _delay: delay,
@@ -319,11 +361,11 @@ impl Contender {
         Ok(Contender { session, prefix, key, entry, withdrawal })
     }
 
-    /// Writes the key and waits until all older ones are deleted. Also returns the header of the
-    /// request that then found the key. Returns `None` if the key has lost its place, even if it
-    /// was created again.
-    pub(super) async fn win(mut self) -> Result<Option<(Place, Option<ResponseHeader>)>> {
+    /// Writes the key and waits until all older ones are deleted. A key that was created again has
+    /// lost its place.
+    async fn win(mut self) -> Result<Turn> {
         let place = self.entry.clone().await.map_err(as_unknown)?;
+        self.withdrawal.iter_mut().for_each(|withdrawal| withdrawal.has_waited = true);
         let result = self.wait_for_turn(place).await;
 
         // The error follows the deletion, so that the client finds no key, and so that a retry
@@ -336,9 +378,9 @@ impl Contender {
         result
     }
 
-    async fn wait_for_turn(&self, place: Place) -> Result<Option<(Place, Option<ResponseHeader>)>> {
+    async fn wait_for_turn(&self, place: Place) -> Result<Turn> {
         if place.is_oldest {
-            return Ok(Some((place, place.header)));
+            return Ok(Turn::Won(place, place.header));
         }
 
         self.session.wait_deletes(&self.prefix, place.created - 1).await?;
@@ -346,13 +388,28 @@ impl Contender {
         // A user who could not release the name must not get it.
         self.session.check(|permit| permit.auth.check_write_key(permit.who, &self.key)).await?;
         if first(&own).is_some_and(|own| own.mod_revision == place.written) {
-            return Ok(Some((place, own.header)));
+            return Ok(Turn::Won(place, own.header));
         }
 
         let compare = vec![created_at(&self.key, place.created)];
         let touch = TxnRequest { compare, success: vec![touch_op(&self.key)], failure: Vec::new() };
         let touched = self.session.txn(touch).await?;
-        Ok(touched.succeeded.then_some((place, touched.header)))
+        if touched.succeeded {
+            return Ok(Turn::Won(place, touched.header));
+        }
+        self.find_loss(place).await
+    }
+
+    /// Finds out why the key is gone. Only its last writer withdraws it, so that has not happened
+    /// if the first change after `place` is the deletion.
+    async fn find_loss(&self, place: Place) -> Result<Turn> {
+        let key = KeyRange::Single(self.key.clone());
+        let mut changes = self.session.watch(key, place.written + 1).await?;
+        match changes.next().await {
+            Ok((_, events)) if events.first().is_some_and(is_deletion) => Ok(Turn::Lost),
+            Err(error) if error.message() != Error::Compacted.message() => Err(error),
+            _ => Ok(Turn::Withdrawn),
+        }
     }
 }
 

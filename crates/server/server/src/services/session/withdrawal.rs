@@ -2,17 +2,22 @@
 //!
 //! The deletion compares the revision at which this call wrote the key. A repeated call writes the
 //! key again, so the two may be applied in either order, and the deletion may be repeated until it
-//! succeeds. A member that runs etcd adopts the key without writing it. A deletion is therefore
-//! sent long after the failure only if no member can have run etcd since the call began.
+//! succeeds.
+//!
+//! A member that runs etcd adopts the key without writing it. Unless no member can have run etcd
+//! since the call began, the key is therefore deleted only where etcd deletes it too, after a wait,
+//! and only while an older key shows that no retry has won with it.
 
 use std::time::Duration;
 
 use api::{
     error::Error,
     etcdserverpb::{
-        Compare, RangeRequest,
-        compare::{CompareTarget, TargetUnion},
+        Compare, RangeRequest, RequestOp, TxnRequest,
+        compare::{CompareResult, CompareTarget, TargetUnion},
+        request_op::Request as Op,
     },
+    range::prefix_end,
 };
 use bytes::Bytes;
 use member_runtime::{
@@ -44,8 +49,11 @@ const REFUSALS: [Error; 4] =
 
 pub(super) struct Withdrawal {
     pub(super) session: Session,
+    pub(super) prefix: Bytes,
     pub(super) key: Bytes,
     pub(super) entry: Entry,
+    /// Whether the call has seen the result of `entry`.
+    pub(super) has_waited: bool,
     /// Has the result of `entry`, if that is applied after it has timed out.
     pub(super) receipt: Receipt,
     pub(super) ticket: Ticket,
@@ -85,8 +93,16 @@ impl Withdrawal {
         let own = Write { created, written, version };
         let is_own_to_delete = is_in_time && (version == 1 || !is_oldest);
         let abandoned = self.ticket.fail(own);
+        let mut prompt = member.limits().request_timeout;
+        if !self.rules_out_etcd().await {
+            if self.has_waited {
+                let _best_effort = self.delete_if_behind(own).await;
+            }
+            prompt = Duration::ZERO;
+        }
+
         if is_own_to_delete {
-            self.delete_eventually(own, member.limits().request_timeout).await?;
+            self.delete_eventually(own, prompt).await?;
         }
         match abandoned.filter(|last| !is_own_to_delete || *last != own) {
             Some(last) => self.delete_eventually(last, Duration::ZERO).await,
@@ -94,8 +110,14 @@ impl Withdrawal {
         }
     }
 
-    /// Repeats a deletion until it succeeds or the key is gone. After the time `prompt`, it gives
-    /// up if the member is stopping, or if another member may have run etcd.
+    /// Returns whether no member can have run etcd since the call began.
+    async fn rules_out_etcd(&self) -> bool {
+        let ticket = &self.ticket;
+        ticket.is_unmixed() && self.session.member.survey_peers().await && ticket.is_unmixed()
+    }
+
+    /// Repeats a deletion until it succeeds or the key is gone. It gives up if another member may
+    /// have run etcd, and after the time `prompt` also if this one is stopping.
     async fn delete_eventually(&self, write: Write, prompt: Duration) -> Result<()> {
         let member = &self.session.member;
         let progress = member.progress();
@@ -105,7 +127,7 @@ impl Withdrawal {
 
         loop {
             let is_late = Instant::now() >= late_at;
-            if is_late && !self.ticket.is_unmixed() {
+            if !self.ticket.is_unmixed() {
                 return Err(error);
             }
             let result = match is_late && write != NOWHERE {
@@ -145,24 +167,42 @@ impl Withdrawal {
     /// Catches up before it deletes the key, because a member that runs etcd may have joined.
     async fn delete_late(&self, write: Write) -> Result<()> {
         self.delete(NOWHERE).await?;
-        let has_heard_all = self.session.member.survey_peers().await;
-        if !has_heard_all || !self.ticket.is_unmixed() {
+        if !self.rules_out_etcd().await {
             return Err(Error::Timeout.into());
         }
         self.delete(write).await
     }
 
-    /// Deletes the key, unless it has changed since `write`. If the user may no longer do that, the
-    /// member does it as root, as it would when the lease expires.
+    /// Deletes the key, unless it has changed since `write`.
     async fn delete(&self, write: Write) -> Result<()> {
-        let Session { member, caller } = &self.session;
+        self.propose(self.deletion(write)).await
+    }
+
+    /// Like [`Self::delete`], but only if there is an older key.
+    async fn delete_if_behind(&self, write: Write) -> Result<()> {
+        let is_oldest = Compare {
+            result: CompareResult::Greater as i32,
+            range_end: prefix_end(&self.prefix),
+            ..created_at(&self.prefix, write.created - 1)
+        };
+        let failure = vec![RequestOp { request: Some(Op::RequestTxn(self.deletion(write))) }];
+        self.propose(TxnRequest { compare: vec![is_oldest], success: Vec::new(), failure }).await
+    }
+
+    fn deletion(&self, write: Write) -> TxnRequest {
         let mut txn = release(&self.key, write.created);
         txn.compare.push(Compare {
             target: CompareTarget::Mod as i32,
             target_union: Some(TargetUnion::ModRevision(write.written)),
             ..created_at(&self.key, write.created)
         });
+        txn
+    }
 
+    /// If the user may no longer delete the key, the member does it as root, as it would when the
+    /// lease expires.
+    async fn propose(&self, txn: TxnRequest) -> Result<()> {
+        let Session { member, caller } = &self.session;
         match kv::txn(member, caller, txn.clone()).await.map(drop) {
             Err(error) if REFUSALS.iter().any(|refusal| error.is(*refusal)) => {}
             result => return result,
