@@ -135,10 +135,14 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
     }
     assert!(!member.log().contains("serving client traffic insecurely"));
 
-    // After the list changes, new connections are refused, but existing ones continue.
+    // After the list changes, it applies to new and to existing connections.
     let mut old = good.connect(Scheme::Tls, "127.0.0.1", member.ports[0]).await.unwrap();
     assert_eq!(ask(&mut old, "/health").await.unwrap().0, 200);
+    let mut kept = other.connect(Scheme::Tls, "127.0.0.1", member.ports[0]).await.unwrap();
+    assert_eq!(ask(&mut kept, "/health").await.unwrap().0, 200);
     fs::copy(testdata("revoked.crl"), crl.path()).unwrap();
+    let closed = tokio::time::timeout(PATIENCE, old.read_u8()).await;
+    assert!(closed.expect("the idle connection is closed").is_err());
     let until = Instant::now() + PATIENCE;
     while get(&good, Scheme::Tls, member.ports[0], "/health").await.is_ok() {
         assert!(Instant::now() < until, "the list is not read again:\n{}", member.log());
@@ -146,7 +150,7 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
     }
     member.wait_for("transport: certificate serial 1005 revoked");
     assert!(get(&other, Scheme::Tls, member.ports[0], "/health").await.is_ok());
-    assert_eq!(ask(&mut old, "/health").await.unwrap().0, 200);
+    assert_eq!(ask(&mut kept, "/health").await.unwrap().0, 200);
 }
 
 /// GHSA-3wh4-j44w-pg92: a separate HTTP listener did not check the revocation list.

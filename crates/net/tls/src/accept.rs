@@ -22,6 +22,7 @@ use crate::{
     read_ahead::ReadAhead,
     reload::{INTERVAL, Part, Reloading, Source},
     remote,
+    revocation::{Connections, Revocable},
     roots::Roots,
     stream::UNSENT_BYTES_MAX,
     stream::{Socket, Stream},
@@ -88,6 +89,7 @@ pub struct Acceptor {
 struct Tls {
     config: Reloading<Files>,
     clients: Clients,
+    connections: Connections,
     handshakes: Arc<Handshakes>,
     handshake_timeout: Duration,
     check_remote_address: bool,
@@ -108,6 +110,7 @@ impl Acceptor {
         let tls = Tls {
             config: Reloading::new(Files::open(options)?, interval),
             clients: Clients::default(),
+            connections: Connections::default(),
             handshakes: Arc::new(Handshakes::new(handshakes_max, GRACE_PERIOD)),
             handshake_timeout,
             check_remote_address,
@@ -132,6 +135,16 @@ impl Acceptor {
     pub async fn expiries(&self) -> Vec<Expiry> {
         let Some(tls) = &self.tls else { return Vec::new() };
         [tls.config.current().await.expiries.clone(), tls.clients.expiries()].concat()
+    }
+
+    /// Ends the connections of certificates that the revocation list names, for as long as it is
+    /// polled. It returns at once if there is no list, and must run otherwise.
+    pub async fn enforce_revocations(&self) {
+        let Some(tls) = &self.tls else { return };
+        while let Some(list) = tls.config.current().await.revoked.clone() {
+            tls.connections.apply(&list);
+            tokio::time::sleep(INTERVAL).await;
+        }
     }
 
     /// Detects the protocol and performs the TLS handshake, if any. If plain connections are
@@ -219,7 +232,10 @@ impl Tls {
         }
         identity.certificate =
             identity.certificate.map(|certificate| self.clients.note(certificate));
-        Ok((Stream::Accepted(Box::new(stream)), identity))
+
+        let chain = stream.get_ref().1.peer_certificates().filter(|_| config.revoked.is_some());
+        let signal = chain.map(|chain| self.connections.add(chain));
+        Ok((Stream::Accepted(Box::new(Revocable::new(stream, signal))), identity))
     }
 }
 
@@ -264,6 +280,7 @@ struct Files {
 struct Loaded {
     config: Arc<ServerConfig>,
     verifies_clients: bool,
+    revoked: Option<Arc<RevocationList>>,
     expiries: Vec<Expiry>,
 }
 
@@ -319,7 +336,9 @@ impl Source for Files {
             config.send_tls13_tickets = 0;
         }
         let expiries = expiry::of_parts(Some(&self.key_pair), self.roots.as_ref());
-        Loaded { config: Arc::new(config), verifies_clients: self.roots.is_some(), expiries }
+        let revoked = self.revoked.as_ref().map(Part::value);
+        let verifies_clients = self.roots.is_some();
+        Loaded { config: Arc::new(config), verifies_clients, revoked, expiries }
     }
 
     fn refresh(&mut self) -> bool {

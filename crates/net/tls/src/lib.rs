@@ -41,6 +41,7 @@ mod reload;
 mod remote;
 #[allow(unsafe_code, reason = "no library wraps TCP_RTO_MIN_US")]
 pub mod retransmission;
+mod revocation;
 mod roots;
 pub mod self_signed;
 mod shared_lookup;
@@ -68,6 +69,7 @@ pub use parts::{check_key_pair, common_name, own_certificate};
 pub use policy::Policy;
 pub use proxy::{InvalidProxy, Proxy};
 pub use read_ahead::ReadAhead;
+pub use revocation::Revocable;
 pub use stream::{Socket, Stream};
 pub use verifier::Allowed;
 

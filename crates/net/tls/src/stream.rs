@@ -15,7 +15,7 @@ use tokio::{
 };
 use tokio_rustls::{client, server};
 
-use crate::read_ahead::ReadAhead;
+use crate::{read_ahead::ReadAhead, revocation::Revocable};
 
 /// The limit on buffered ciphertext, which fits the largest write of a server connection. With the
 /// 64 KiB default of rustls, that write would take five system calls, and wake the client for each.
@@ -143,7 +143,7 @@ forward!(Socket: Tcp | Unix);
 pub enum Stream {
     Plain(Socket),
     /// The server side of a TLS connection.
-    Accepted(Box<server::TlsStream<ReadAhead<Socket>>>),
+    Accepted(Box<Revocable<server::TlsStream<ReadAhead<Socket>>>>),
     /// The client side of a TLS connection.
     Opened(Box<client::TlsStream<ReadAhead<Socket>>>),
 }
@@ -154,7 +154,7 @@ impl Stream {
     pub fn socket(&self) -> &Socket {
         match self {
             Stream::Plain(socket) => socket,
-            Stream::Accepted(stream) => stream.get_ref().0.socket(),
+            Stream::Accepted(accepted) => accepted.stream.get_ref().0.socket(),
             Stream::Opened(stream) => stream.get_ref().0.socket(),
         }
     }
@@ -167,7 +167,7 @@ impl Stream {
     pub fn protocol(&self) -> Option<&[u8]> {
         match self {
             Stream::Plain(_) => None,
-            Stream::Accepted(stream) => stream.get_ref().1.alpn_protocol(),
+            Stream::Accepted(accepted) => accepted.stream.get_ref().1.alpn_protocol(),
             Stream::Opened(stream) => stream.get_ref().1.alpn_protocol(),
         }
     }

@@ -114,6 +114,13 @@ impl Security {
         all
     }
 
+    /// Ends the connections of revoked certificates on all listeners.
+    pub(crate) async fn enforce_revocations(self) {
+        let all = [&self.client, &self.metrics, &self.console, &self.peer];
+        let enforcing = all.into_iter().flatten().map(Acceptor::enforce_revocations);
+        futures_util::future::join_all(enforcing).await;
+    }
+
     /// Returns a function that renews the certificate in `file`, if it is self-signed. The function
     /// blocks, and returns whether it succeeded.
     pub(crate) fn renewal(&self, file: &str) -> Option<impl FnOnce() -> bool + use<>> {

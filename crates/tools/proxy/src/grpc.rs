@@ -62,6 +62,9 @@ async fn run(flags: &Flags, options: &Options) -> Result<Infallible, Failure> {
         Some(url) => Some(Listener::bind_url(url, &server_tls).await?),
         None => None,
     };
+    let acceptor = server_tls.acceptor.clone();
+    tokio::spawn(async move { acceptor.enforce_revocations().await });
+
     let client = connect(flags, options).await?;
     // The watches, renewals and lock calls of all clients together can exceed one connection.
     client.allow_more_connections();

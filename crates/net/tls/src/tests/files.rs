@@ -85,11 +85,12 @@ async fn cas_are_reloaded_without_closing_connections() {
 }
 
 #[tokio::test]
-async fn revocations_are_reloaded_without_closing_connections() {
+async fn revocations_are_reloaded_and_close_connections() {
     let ca = Ca::new("ca");
     let crl_file = ca.revocations(&[]);
     let options = ServerOptions { crl_file: Some(crl_file.clone()), ..strict_server(&ca) };
-    let port = listen(Acceptor::tls(options).unwrap()).await;
+    let acceptor = Acceptor::tls(options).unwrap();
+    let port = listen(acceptor.clone()).await;
     let pair = ca.issue(&Leaf { serial: 99, ..Leaf::named("bob") });
     let options = client(&ca, Some(&pair));
     let connector = Connector::new(options).unwrap();
@@ -101,6 +102,12 @@ async fn revocations_are_reloaded_without_closing_connections() {
     ca.revocations(&[98]);
     open_with(&connector, port).await.unwrap();
     exchange(&mut old).await.unwrap();
+
+    ca.revocations(&[99]);
+    tokio::select! {
+        () = acceptor.enforce_revocations() => panic!("the listener has a list"),
+        read = tokio::io::AsyncReadExt::read_u8(&mut old) => assert!(read.is_err()),
+    }
 }
 
 #[tokio::test]

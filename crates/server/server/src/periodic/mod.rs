@@ -47,6 +47,7 @@ pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()
         autopilot::run(handle.clone(), config.auto_membership()),
     ));
     tasks.spawn(until_stop(handle.clone(), certificates::watch(handle.clone(), security.clone())));
+    tasks.spawn(until_stop(handle.clone(), security.clone().enforce_revocations()));
     tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), usage_loop::run(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), contradictions::warn(handle.clone())));
