@@ -314,8 +314,8 @@ impl State {
         }
         if message.canceled && message.compact_revision == 0 {
             self.ended = true;
-            tracing::debug!(reason = message.cancel_reason, "watch canceled by the server");
-            return None;
+            let reason = Some(message.cancel_reason).filter(|reason| !reason.is_empty())?;
+            return Some(self.end(refusal(reason)));
         }
         let message = match self.partial.take() {
             Some(mut whole) => {

@@ -1,5 +1,6 @@
 //! Tests `etcd gateway` and `etcd grpc-proxy` in front of a member.
 
+mod access;
 mod streams;
 
 use std::time::{Duration, Instant};

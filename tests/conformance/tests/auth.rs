@@ -134,13 +134,12 @@ async fn watch_and_revoke_role(
 }
 
 #[tokio::test]
-async fn watches_are_optionally_cancelled_when_their_permission_is_revoked() -> Result<()> {
-    let end = watch_and_revoke_role(&["--watch-needs-right"], conformance::PATIENCE)
-        .await?
-        .expect("the watch ends");
+async fn watches_are_cancelled_when_their_permission_is_revoked() -> Result<()> {
+    let end = watch_and_revoke_role(&[], conformance::PATIENCE).await?.expect("the watch ends");
     let reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     assert!(end.canceled && end.cancel_reason == reason, "{end:?}");
-    assert_eq!(watch_and_revoke_role(&[], Duration::from_secs(3)).await?, None, "as in etcd");
+    let as_in_etcd = ["--watch-requires-permission=false"];
+    assert_eq!(watch_and_revoke_role(&as_in_etcd, Duration::from_secs(3)).await?, None);
     Ok(())
 }
 

@@ -1,6 +1,9 @@
 //! The state that the apply thread writes and all other threads read.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use auth::{AuthStore, SimpleTokens};
 use lease::Lessor;
@@ -20,6 +23,7 @@ pub struct Shared {
     alarms: Arc<RwLock<Alarms>>,
     membership: Arc<RwLock<Membership>>,
     auth: Arc<RwLock<AuthStore>>,
+    auth_changes: Arc<AtomicU64>,
     tokens: Arc<Mutex<SimpleTokens>>,
     v2: Arc<RwLock<v2store::Store>>,
 }
@@ -40,6 +44,7 @@ impl Shared {
             alarms: Arc::new(RwLock::new(alarms)),
             membership: Arc::new(RwLock::new(membership)),
             auth: Arc::new(RwLock::new(auth)),
+            auth_changes: Arc::default(),
             tokens: Arc::new(Mutex::new(tokens)),
             v2: Arc::new(RwLock::new(v2)),
         }
@@ -63,6 +68,12 @@ impl Shared {
         self.auth.read()
     }
 
+    /// Returns a number that grows before any change to [`Shared::auth`] becomes visible, and so
+    /// before the events of later entries. It takes no lock.
+    pub fn auth_changes(&self) -> u64 {
+        self.auth_changes.load(Ordering::Acquire)
+    }
+
     /// Locks the v2 store. The lock order is [`Shared::membership`], then this.
     pub fn v2(&self) -> RwLockReadGuard<'_, v2store::Store> {
         self.v2.read()
@@ -79,7 +90,9 @@ impl Shared {
     }
 
     pub(crate) fn auth_mut(&self) -> RwLockWriteGuard<'_, AuthStore> {
-        self.auth.write()
+        let auth = self.auth.write();
+        self.auth_changes.fetch_add(1, Ordering::Release);
+        auth
     }
 
     /// Locks the v2 store for writing, to apply an entry or to change its watchers.

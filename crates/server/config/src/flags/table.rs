@@ -389,10 +389,10 @@ flags! {
          of a login.";
         "auth-token-ttl" => auth_token_ttl: u64 = 300, Uint("uint"), Same, AS_IN_ETCD,
         "Time in seconds after which an unused simple token expires.";
-        "watch-requires-permission" => watch_requires_permission: bool = false, Bool, Same,
+        "watch-requires-permission" => watch_requires_permission: bool = true, Bool, Own,
         Extension,
-        "Cancel a watch when its user loses read permission for the watched keys. By default, as \
-         in etcd, permissions are checked only when a watch is created.";
+        "End a watch when its client loses access to the watched keys. With false, as in etcd, \
+         permissions are checked only when a watch is created.";
     }
 
     Monitoring {

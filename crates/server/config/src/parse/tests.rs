@@ -647,7 +647,7 @@ mod any_input {
 fn an_alias_works_on_the_command_line_in_the_environment_and_in_the_file() {
     let backup = ["--backup-url=file:///backups"];
     for (alias, name, value) in [
-        ("watch-needs-right", "watch-requires-permission", "true"),
+        ("watch-needs-right", "watch-requires-permission", "false"),
         ("backup-log-limit", "backup-wal-limit", "7"),
         ("store-compression", "backend-compression", "false"),
     ] {

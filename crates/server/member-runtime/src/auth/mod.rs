@@ -31,7 +31,7 @@ use tokio::{
 };
 
 use crate::{
-    auth::jwt::Provider,
+    auth::jwt::{Claims, Provider},
     calls,
     common::{Failure, Proposal, clock::since_epoch},
     limits::LOGINS_AT_ONCE_MAX,
@@ -120,12 +120,14 @@ impl Authenticator {
             let who = match &self.provider {
                 // Boxing keeps the futures of calls without a token small.
                 Provider::Simple => Box::pin(self.of_simple_token(token)).await?,
-                Provider::Jwt(jwt) => jwt.verify(token, since_epoch()),
+                Provider::Jwt(jwt) => {
+                    jwt.verify(token, since_epoch()).map(|it| self.of_claims(it)).transpose()?
+                }
                 Provider::None => None,
             };
             if who.is_none() {
                 conditions::client_warning!(
-                    "token-fingerprint" = fingerprint(token),
+                    "token-fingerprint" = fingerprint(token.as_bytes()),
                     "invalid auth token"
                 );
             }
@@ -141,6 +143,22 @@ impl Authenticator {
         let named = caller.common_name.as_deref();
         calls::note(|call| call.identified(named.unwrap_or_default()));
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
+    }
+
+    /// Returns the user of a caller that its certificate identifies, and not a token.
+    pub fn certified_user(&self, caller: &Caller) -> Option<Arc<str>> {
+        caller.common_name.clone().filter(|_| self.trusts_certificates && caller.token.is_none())
+    }
+
+    /// Returns the user of a JWT, unless that user has since been deleted or has a new password.
+    /// Administration accepts a token from an older auth revision, so nothing else would notice.
+    fn of_claims(&self, Claims { who, password_id }: Claims) -> Result<Identity, Error> {
+        let auth = self.status.shared.auth();
+        let current = || auth.user(&who.user).map(|user| fingerprint(&user.password_hash()));
+        if who.revision < auth.revision() && password_id.is_some() && password_id != current() {
+            return Err(Error::AuthOldRevision);
+        }
+        Ok(who)
     }
 
     /// Returns the user of a simple token. The token contains the index before that of the entry
@@ -275,7 +293,7 @@ impl Authenticator {
 
         // No permit is held during the slow password check.
         loop {
-            let revision = self.compare_password(&request).await?;
+            let (password_id, revision) = self.compare_password(&request).await?;
             let (mut response, signed_at) = {
                 let _turn = self.login_turn().await?;
                 self.propose_login(&request.name).await?
@@ -288,7 +306,8 @@ impl Authenticator {
 
             if let Provider::Jwt(jwt) = &self.provider {
                 let who = Identity { user: request.name, revision: signed_at };
-                response.token = jwt.sign(&who, since_epoch());
+                response.token =
+                    jwt.sign(&Claims { who, password_id: Some(password_id) }, since_epoch());
             }
             return Ok(response);
         }
@@ -300,8 +319,12 @@ impl Authenticator {
         turn.map_err(|_| Error::Timeout)?.map_err(|_| Error::Stopped.into())
     }
 
-    /// Checks a password, and returns the auth revision at which it was valid.
-    async fn compare_password(&self, request: &AuthenticateRequest) -> Result<u64, Failure> {
+    /// Checks a password, and returns the fingerprint of its hash and the auth revision at which it
+    /// was valid.
+    async fn compare_password(
+        &self,
+        request: &AuthenticateRequest,
+    ) -> Result<(String, u64), Failure> {
         let (hash, revision) = {
             let auth = self.status.shared.auth();
             if !auth.is_enabled() {
@@ -315,8 +338,8 @@ impl Authenticator {
         };
         let name = &request.name;
         let password = request.password.clone();
-        if self.passwords.matches(name, hash, password).await? {
-            return Ok(revision);
+        if self.passwords.matches(name, hash.clone(), password).await? {
+            return Ok((fingerprint(&hash), revision));
         }
         conditions::client_warning!(user = %name, "invalid authentication was requested");
         Err(Error::AuthFailed.into())
@@ -362,9 +385,9 @@ const VERIFY_ONLY: Failure = Failure::new(
     std::borrow::Cow::Borrowed("auth: token signing attempted with verify-only key"),
 );
 
-/// Returns a token's fingerprint, which is safe to log.
-fn fingerprint(token: &str) -> String {
-    let digest = digest::digest(&digest::SHA256, token.as_bytes());
+/// Returns the fingerprint of a token or of a salted hash, which reveals neither.
+fn fingerprint(secret: &[u8]) -> String {
+    let digest = digest::digest(&digest::SHA256, secret);
     go_text::hex::encode(&digest.as_ref()[..6])
 }
 
@@ -374,10 +397,12 @@ fn random_letters() -> String {
     (0..TOKEN_LETTERS).map(|_| letter(random.random_range(0..52))).collect()
 }
 
-/// Removes expired tokens until the member stops.
+/// Removes expired tokens, and tells idle watches about changes to users and roles, until the
+/// member stops.
 pub async fn sweep(status: Arc<MemberStatus>) {
     while status.progress.runs_after(executor::next_tick(SWEEP)).await {
         status.shared.tokens().sweep(status.clock.now_ms());
+        status.events.auth_changes(status.shared.auth_changes());
     }
 }
 

@@ -16,6 +16,8 @@ pub struct MemberEvents {
     cluster_version: watch::Sender<u64>,
     /// The member has become leaderless, so streams that require a leader must be closed.
     leaderless: watch::Sender<u64>,
+    /// The value of [`apply::Shared::auth_changes`], which is up to a second old.
+    auth_changes: watch::Sender<u64>,
     /// Whether more of a snapshot has arrived since the last Raft tick.
     pub(crate) snapshot_arrives: AtomicBool,
     /// The clock time of the last Raft tick, in milliseconds.
@@ -51,6 +53,14 @@ impl MemberEvents {
 
     pub fn watch_leaderless(&self) -> watch::Receiver<u64> {
         self.leaderless.subscribe()
+    }
+
+    pub(crate) fn auth_changes(&self, count: u64) {
+        self.auth_changes.send_if_modified(|known| std::mem::replace(known, count) != count);
+    }
+
+    pub fn watch_auth_changes(&self) -> watch::Receiver<u64> {
+        self.auth_changes.subscribe()
     }
 
     pub(crate) fn ticked(&self, now_ms: u64) {

@@ -182,6 +182,11 @@ impl Observer {
     }
 
     async fn send(&self, revision: i64, kv: RawKeyValue) -> Result<()> {
+        if self.session.member.auth.ends_watches {
+            let range = KeyRange::new(self.prefix.clone(), prefix_end(&self.prefix));
+            self.session.check(|permit| permit.auth.check_read(permit.who, &range)).await?;
+        }
+
         let header = Some(self.session.member.status.header(revision));
         let leader = LeaderResponse { header, kv: Some(kv) };
         self.leaders

@@ -73,7 +73,10 @@ impl Session {
         }
     }
 
-    async fn check(&self, rule: impl Fn(&Permit<'_>) -> Result<(), auth::Error>) -> Result<()> {
+    pub(super) async fn check(
+        &self,
+        rule: impl Fn(&Permit<'_>) -> Result<(), auth::Error>,
+    ) -> Result<()> {
         let permitted = self.request(|| self.member.auth.permitted(&self.caller, &rule)).await;
         permitted.map(drop).map_err(as_unknown)
     }

@@ -60,6 +60,8 @@ pub(crate) async fn watch(
     let subscription = Subscription::open(member);
     let commands = subscription.commands.clone();
     let account = WatchStream::new(member.observers().clone(), commands.stream);
+    let permissions = Arc::new(Permissions::new(member, caller));
+    let tracked = permissions.clone();
     let caller = caller.clone();
     let memory = WatcherMemory::new(payer.connection.clone());
     let redirect = redirect.clone().filter(|it| it.requires_leader);
@@ -69,7 +71,9 @@ pub(crate) async fn watch(
     // The task runs until the client disconnects or the member stops.
     executor::spawn(trace::within(trace::current(), async move {
         let failure = tokio::select! {
-            end = serve_requests(&commands, &caller, requests, memory, account, tracker) => end,
+            end = serve_requests(
+                &commands, &caller, requests, memory, account, tracker, &tracked,
+            ) => end,
             () = commands.outlet.closed() => return,
             () = commands.member.progress().wait_stopping() => Error::Stopped.into(),
         };
@@ -84,14 +88,15 @@ pub(crate) async fn watch(
         payer,
         large: None,
         dropped: HashSet::new(),
+        permissions,
         redirect,
         sent: SentEvents::new(&member.observers().metrics),
     })
 }
 
-/// Handles requests until one cannot be read. A client that closes only its side of the stream
-/// keeps its watchers, so this function then never returns. The larger steps have their own boxes,
-/// which an idle stream does not keep.
+/// Handles requests until one cannot be read, or the client must log in again. A client that closes
+/// only its side of the stream keeps its watchers. The larger steps have their own boxes, which an
+/// idle stream does not keep.
 async fn serve_requests(
     commands: &Commands,
     caller: &Caller,
@@ -99,32 +104,38 @@ async fn serve_requests(
     mut memory: WatcherMemory,
     account: WatchStream,
     redirect: Option<Arc<Redirect>>,
+    permissions: &Permissions,
 ) -> Failure {
     let member = &commands.member;
     let mut state = StreamState::new();
     let mut spans = Spans::default();
-    let mut permissions = Permissions::new(member);
+    let mut auth_changes = member.status.events.watch_auth_changes();
+    let mut is_open = true;
 
     loop {
-        let message = tokio::select! {
-            message = requests.next() => message,
-            lost = permissions.lost(member) => {
-                let revision = member.status.shared.store.revision();
-                for (watch_id, refusal) in lost {
-                    for action in state.forbid(watch_id, revision, refusal) {
-                        spans.follow(&action, &None);
-                        permissions.follow(&action, "");
-                        memory.follow(&action);
-                        Box::pin(commands.execute(action)).await;
-                    }
-                }
-                continue;
+        let lost = match permissions.take_lost() {
+            Ok(lost) => lost,
+            Err(failure) => return failure,
+        };
+        for watch_id in lost {
+            let revision = member.status.shared.store.revision();
+            for action in state.forbid(watch_id, revision, Error::PermissionDenied) {
+                spans.follow(&action, &None);
+                permissions.follow(&action, "", 0);
+                memory.follow(&action);
+                Box::pin(commands.execute(action)).await;
             }
+        }
+
+        let message = tokio::select! {
+            message = requests.next(), if is_open => message,
+            _ = auth_changes.changed() => continue,
         };
 
         match message {
             Some(Ok(request)) => {
                 let span = spans.begin(&request);
+                let since = member.status.shared.auth_changes();
                 // The stream's credentials are checked again for each watcher that it creates.
                 let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
                 let who = match creates {
@@ -158,12 +169,12 @@ async fn serve_requests(
                 }
                 for action in actions {
                     spans.follow(&action, &span);
-                    permissions.follow(&action, &user);
+                    permissions.follow(&action, &user, since);
                     memory.follow(&action);
                     Box::pin(commands.execute(action)).await;
                 }
             }
-            None => std::future::pending().await,
+            None => is_open = false,
             Some(Err(failure)) => {
                 let failures = &member.observers().metrics.requests.stream_failures;
                 failures.with_label_values(&["receive", "watch"]).inc();
@@ -221,6 +232,7 @@ pub(crate) struct Responses {
     /// The watchers that were canceled in place of a large revision. As after a compaction, they
     /// keep their IDs until the client cancels them, but nothing more is sent for them.
     dropped: HashSet<i64>,
+    permissions: Arc<Permissions>,
     redirect: Option<Arc<Redirect>>,
     sent: SentEvents,
 }
@@ -306,7 +318,10 @@ impl Stream for Responses {
                 Item::Corrupt => {
                     return Poll::Ready(Some(Err(Error::Corrupt.into())));
                 }
-                Item::Delivery(delivery) if this.dropped.contains(&delivery.watch_id()) => {
+                Item::Delivery(delivery)
+                    if this.dropped.contains(&delivery.watch_id())
+                        || !this.permissions.allows(delivery.watch_id()) =>
+                {
                     metrics.events_taken.inc_by(delivery.count() as u64);
                 }
                 Item::Delivery(Delivery::Large { watch_id, events }) => {
@@ -324,6 +339,7 @@ impl Stream for Responses {
                     let began = Instant::now();
                     if response.canceled {
                         this.dropped.remove(&response.watch_id);
+                        this.permissions.cancelled(response.watch_id);
                     }
                     let response = this.complete(*response);
                     metrics.sends.control.observe(began.elapsed().as_secs_f64());

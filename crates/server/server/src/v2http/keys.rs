@@ -163,7 +163,8 @@ async fn execute(
     }
 
     if wait {
-        return match watch::begin(&v2.handle, &path, recursive, stream, since) {
+        let access = watch::Access { v2: v2.clone(), requester: requester.clone(), key, recursive };
+        return match watch::begin(access, &path, stream, since) {
             Ok(response) => response,
             Err(error) => failure(&V2Failure::Store(error)),
         };

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tonic::{Status, body::Body};
 use v2store::{Code, Error, Event, Sink, WatcherId};
 
-use super::{add_indexes, json, keys::NAMESPACE};
+use super::{Requester, V2, add_indexes, json, keys::NAMESPACE};
 
 /// The sending side of a watcher, which the v2 store holds.
 struct Events(mpsc::Sender<Arc<Event>>);
@@ -27,9 +27,25 @@ impl Sink for Events {
     }
 }
 
+/// What a watch needs permission for.
+pub(super) struct Access {
+    pub(super) v2: V2,
+    pub(super) requester: Requester,
+    pub(super) key: String,
+    pub(super) recursive: bool,
+}
+
+impl Access {
+    async fn is_lost(&self) -> bool {
+        let Access { v2, requester, key, recursive } = self;
+        v2.handle.auth.ends_watches && !v2.may_use_key(requester, key, *recursive, false).await
+    }
+}
+
 /// The receiving side of a watcher. Dropping it removes the watcher from the store.
 struct Watching {
     handle: Handle,
+    access: Access,
     id: Option<WatcherId>,
     events: mpsc::Receiver<Arc<Event>>,
     stream: bool,
@@ -46,6 +62,10 @@ impl Watching {
             event = self.events.recv() => event?,
             () = self.handle.progress().wait_stopping() => return None,
         };
+        if self.access.is_lost().await {
+            return None;
+        }
+
         self.done = !self.stream;
         let line = event.to_json(NAMESPACE, true) + "\n";
         Some((Ok(Frame::data(line.into())), self))
@@ -63,12 +83,12 @@ impl Drop for Watching {
 /// Starts a watch. The response headers are sent at once, so that the client knows that the watch
 /// is active.
 pub(super) fn begin(
-    handle: &Handle,
+    access: Access,
     path: &str,
-    recursive: bool,
     streams: bool,
     since: u64,
 ) -> Result<Response<Body>, Error> {
+    let handle = &access.v2.handle.clone();
     let (sender, events) = mpsc::channel(V2_WATCHER_EVENTS_MAX);
     let (id, index) = {
         let mut store = handle.shared().v2_mut();
@@ -80,10 +100,11 @@ pub(super) fn begin(
             return Err(Error::new(Code::RaftInternal, "too many watchers", index));
         }
         let sink = Box::new(Events(sender));
-        (store.watch(path, recursive, streams, since, sink)?, index)
+        (store.watch(path, access.recursive, streams, since, sink)?, index)
     };
 
-    let watching = Watching { handle: handle.clone(), id, events, stream: streams, done: false };
+    let watching =
+        Watching { handle: handle.clone(), access, id, events, stream: streams, done: false };
     let mut response = json(StatusCode::OK, String::new());
     *response.body_mut() =
         Body::new(StreamBody::new(stream::unfold(watching, |watching| watching.next())));

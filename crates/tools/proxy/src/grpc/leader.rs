@@ -1,16 +1,17 @@
 //! Tracks whether the cluster has a leader, through a watch that requires one and fails without
-//! one.
+//! one. That watch has no token, so it also shows whether authentication is enabled. The cache is
+//! then emptied at every attempt, because the proxy cannot see when a client loses its access.
 
 use std::{sync::Arc, time::Duration};
 
 use api::{error::Error as Etcd, etcdserverpb::WatchCreateRequest};
-use client::watch::Watcher;
+use client::{error::Error, watch::Watcher};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
 
-use super::{caller::Caller, upstream::Upstream};
+use super::{cache::Cache, caller::Caller, upstream::Upstream};
 
 /// The watched key. The watch starts at almost the highest possible revision, so it never has
 /// events.
@@ -73,16 +74,28 @@ async fn search(upstream: &Upstream) -> Option<Proof> {
     timeout(SEARCH, attempts).await.ok().flatten()
 }
 
-async fn track(upstream: Arc<Upstream>, known: watch::Sender<bool>) {
+/// Waits until a watch ends, and returns the reason.
+async fn end_of(mut watcher: Watcher) -> Option<Error> {
+    loop {
+        let response = watcher.next().await?;
+        if response.canceled {
+            return response.error();
+        }
+    }
+}
+
+async fn track(upstream: Arc<Upstream>, cache: Arc<Cache>, known: watch::Sender<bool>) {
     let mut proof = probe(&upstream).await;
     loop {
         known.send_replace(proof.is_some());
         proof = match proof {
-            Some(Proof::Watching(mut watcher)) => {
-                while watcher.next().await.is_some_and(|response| !response.canceled) {}
-                search(&upstream).await
-            }
+            Some(Proof::Watching(watcher)) => match end_of(watcher).await {
+                // Authentication has been enabled.
+                Some(Error::Refused(_)) => Some(Proof::Denied),
+                _ => search(&upstream).await,
+            },
             Some(Proof::Denied) => {
+                cache.clear();
                 sleep(DENIED_RETRY).await;
                 match probe(&upstream).await {
                     None => search(&upstream).await,
@@ -99,9 +112,9 @@ async fn track(upstream: Arc<Upstream>, known: watch::Sender<bool>) {
 
 impl Leader {
     /// Starts the task that tracks the leader.
-    pub(crate) fn new(upstream: Arc<Upstream>) -> Leader {
+    pub(crate) fn new(upstream: Arc<Upstream>, cache: Arc<Cache>) -> Leader {
         let (known, receiver) = watch::channel(false);
-        tokio::spawn(track(upstream, known));
+        tokio::spawn(track(upstream, cache, known));
         Leader(receiver)
     }
 

@@ -72,7 +72,7 @@ impl Proxy {
     ) -> Result<Proxy, Failure> {
         let cache = Arc::new(Cache::default());
         let metrics = Arc::new(Metrics::new());
-        let leader = Leader::new(upstream.clone());
+        let leader = Leader::new(upstream.clone(), cache.clone());
         let kv =
             KvProxy { upstream: upstream.clone(), cache: cache.clone(), metrics: metrics.clone() };
         let broadcasts = Broadcasts::new(upstream.clone(), metrics.clone());

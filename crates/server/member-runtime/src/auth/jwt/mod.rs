@@ -10,4 +10,5 @@ mod provider;
 mod token;
 
 pub(crate) use provider::Provider;
+pub(crate) use token::Claims;
 pub use token::OptionsError;

@@ -236,6 +236,7 @@ async fn authorize(method: Method, member: &Handle, caller: &Caller) -> Result<(
             // The stream itself reports an invalid token, as in etcd.
             if let Err(failure) = member.auth.identify(caller).await
                 && !failure.is(Error::InvalidAuthToken)
+                && !failure.is(Error::AuthOldRevision)
             {
                 return Err(failure);
             }

@@ -95,6 +95,15 @@ enum Keys {
     },
 }
 
+/// What a token says about its holder.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Claims {
+    pub(crate) who: Identity,
+    /// The fingerprint of the salted hash of the password at the login. etcd ignores this claim,
+    /// and its own tokens lack it.
+    pub(crate) password_id: Option<String>,
+}
+
 /// Signs and verifies tokens.
 pub(crate) struct Jwt {
     method: Method,
@@ -181,18 +190,23 @@ impl Jwt {
     ///
     /// # Panics
     /// If there is no private key; see [`Jwt::is_verify_only`].
-    pub(crate) fn sign(&self, who: &Identity, now: Duration) -> String {
+    pub(crate) fn sign(&self, Claims { who, password_id }: &Claims, now: Duration) -> String {
         let expires = (now + self.ttl).as_secs();
         let header = json!({ "alg": self.name, "typ": "JWT" });
-        let claims = json!({ "username": who.user, "revision": who.revision, "exp": expires });
+        let claims = json!({
+            "username": who.user,
+            "revision": who.revision,
+            "password_id": password_id,
+            "exp": expires,
+        });
         let encode = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let signed = format!("{}.{}", encode(header), encode(claims));
         let signature = self.signature(signed.as_bytes());
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
-    /// Returns a token's user and auth revision, or `None` if the token is invalid or has expired.
-    pub(crate) fn verify(&self, token: &str, now: Duration) -> Option<Identity> {
+    /// Returns a token's claims, or `None` if the token is invalid or has expired.
+    pub(crate) fn verify(&self, token: &str, now: Duration) -> Option<Claims> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         if claims.contains('.') {
@@ -220,7 +234,8 @@ impl Jwt {
             revision if revision < 0.0 => OLDEST_REVISION,
             revision => revision as u64,
         };
-        Some(Identity { user, revision })
+        let password_id = claims.get("password_id").and_then(Value::as_str).map(str::to_owned);
+        Some(Claims { who: Identity { user, revision }, password_id })
     }
 
     /// Anybody can send such tokens, so at most one in a second takes a lock and a log line.

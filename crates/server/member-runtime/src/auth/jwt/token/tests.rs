@@ -22,8 +22,8 @@ fn provider(words: &str) -> Result<Jwt, OptionsError> {
     Jwt::new(&options, ttl, file)
 }
 
-fn who() -> Identity {
-    Identity { user: "alice".into(), revision: 7 }
+fn who() -> Claims {
+    Claims { who: Identity { user: "alice".into(), revision: 7 }, password_id: Some("1f".into()) }
 }
 
 /// Every method with its private and its public key.
@@ -68,7 +68,7 @@ fn tokens_of_real_etcd_are_read() {
         let (method, token) = line.split_once(' ').unwrap();
         let (_, private, _) = METHODS.iter().find(|(name, ..)| *name == method).unwrap();
         let jwt = provider(&format!("sign-method={method} priv-key={private}")).unwrap();
-        let who = jwt.verify(token, THEN).unwrap_or_else(|| panic!("{method} is not read"));
+        let who = jwt.verify(token, THEN).unwrap_or_else(|| panic!("{method} is not read")).who;
         assert_eq!((&who.user[..], who.revision), ("root", 3), "{method}");
         assert_eq!(jwt.verify(token, THEN + Duration::from_secs(7200)), None, "{method}: ended");
         read += 1;
@@ -127,7 +127,7 @@ fn claims_are_validated_as_in_etcd() {
         let header = URL_SAFE_NO_PAD.encode("{\"alg\":\"HS256\"}");
         let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(claims));
         let mac = URL_SAFE_NO_PAD.encode(hmac::sign(key, signed.as_bytes()));
-        jwt.verify(&format!("{signed}.{mac}"), Duration::from_secs(1000)).map(|who| who.revision)
+        jwt.verify(&format!("{signed}.{mac}"), Duration::from_secs(1000)).map(|it| it.who.revision)
     };
     assert_eq!(verify("{\"username\":\"a\",\"revision\":5}"), Some(5), "without an end");
     assert_eq!(verify("{\"username\":\"a\",\"revision\":5.9,\"exp\":0}"), Some(5));
