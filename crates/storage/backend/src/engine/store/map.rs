@@ -177,6 +177,7 @@ impl DataFile {
 
     /// Opens a transaction that cannot outlive the guard of the map.
     pub(super) fn read_txn<'m>(&'m self, _map: &'m Map) -> Result<RoTxn<'m, WithoutTls>, Error> {
+        self.check_own(|found, own| found >= own)?;
         self.env.read_txn().map_err(engine)
     }
 
