@@ -9,10 +9,15 @@ use std::{
     sync::Arc,
 };
 
-use api::{raftpb::Entry, walpb};
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    raftpb::{Entry, HardState},
+    walpb,
+};
 use bytes::Bytes;
 use cluster::process::all_output;
 use datadir::DataDir;
+use prost::Message;
 use vfs::os::OsFs;
 use wal::Wal;
 
@@ -77,6 +82,20 @@ fn crashed_pair() -> [Process; 2] {
     run(&members[0], "ctl put a 1", true);
     run(&members[0], "ctl put b 1", true);
     members.iter_mut().for_each(Process::kill);
+
+    // A member may have stored the commit index of the last write before it was killed.
+    for member in &members {
+        let dir = member.path("data/member/wal");
+        let (mut wal, log) =
+            Wal::open(Arc::new(OsFs), &dir, &walpb::Snapshot::default(), wal::Options::default())
+                .unwrap();
+        let is_put = |entry: &&Entry| {
+            InternalRaftRequest::decode(entry.data.clone()).is_ok_and(|it| it.put.is_some())
+        };
+        let commit = log.entries.iter().rfind(is_put).unwrap().index - 1;
+        wal.save(Some(&HardState { commit, ..log.hard_state }), &[]).unwrap();
+        wal.sync().unwrap();
+    }
     members
 }
 
