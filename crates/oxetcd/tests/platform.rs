@@ -381,11 +381,11 @@ fn sigterm_stops_the_first_process_of_a_container() {
 }
 
 #[test]
-fn one_variable_removes_the_fields_of_etcd_3_8_from_json() {
+fn json_has_the_fields_of_etcd_3_8_only_if_strict_responses_are_turned_off() {
     for is_strict in [false, true] {
         let mut command = oxetcd();
         let arguments = member_arguments();
-        command.env("ETCD_STRICT_RESPONSES", is_strict.to_string());
+        command.envs((!is_strict).then_some(("ETCD_STRICT_RESPONSES", "false")));
         let (_dir, _child) = start(command, &arguments, SERVES);
         let url = arguments.last().unwrap().split_once('=').unwrap().1;
         let mut ctl = oxetcd();

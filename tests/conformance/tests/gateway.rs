@@ -277,8 +277,6 @@ const OWN: &[&str] = &[
 fn without_own(value: &mut Value) {
     match value {
         Value::Object(members) => {
-            // Headers have this field since etcd 3.8.
-            members.remove("leader_id");
             // The remaining time of a lease depends on when each server is asked.
             if members.contains_key("grantedTTL") {
                 members.entry("TTL").and_modify(|ttl| *ttl = json!("own"));
@@ -312,10 +310,8 @@ async fn comparable_response(
             break;
         };
         without_own(&mut value);
-        // Defragment has a header since etcd 3.8, and Status names the server's patch release.
-        for (path, field) in [("/defragment", "header"), ("/status", "version")] {
-            value.as_object_mut().filter(|_| line.ends_with(path)).map(|it| it.remove(field));
-        }
+        // Status names the server's patch release.
+        value.as_object_mut().filter(|_| line.ends_with("/status")).map(|it| it.remove("version"));
         values.push(value);
     }
     Ok((response.status, response.header("content-type").map(str::to_owned), values))

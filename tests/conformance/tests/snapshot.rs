@@ -61,11 +61,11 @@ async fn fill(client: &mut Client, megabytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// As in etcd 3.8, every response header names the leader, and all of these responses have a
-/// header.
+/// With `--strict-responses=false`, every response header names the leader, and all of these
+/// responses have a header, as in etcd 3.8.
 #[tokio::test]
 async fn every_header_names_the_leader() -> Result<()> {
-    let (_member, mut client) = Member::with_client(&[]).await;
+    let (_member, mut client) = Member::with_client(&["--strict-responses=false"]).await;
     let leader = client.status().await?.leader;
     let put = client.kv.put(pb::PutRequest { key: "k".into(), ..Default::default() }).await?;
     let (_stream, created) = WatchStream::create(&client, watch_key("k")).await?;

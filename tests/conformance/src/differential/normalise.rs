@@ -81,10 +81,6 @@ impl Identity {
                 *field = OWN;
             }
         }
-        // A single member is its own leader. Releases before 3.8 do not have this field.
-        if header.leader_id == self.member_id {
-            header.leader_id = 0;
-        }
     }
 
     fn member(&self, member: &mut pb::Member) {

@@ -70,8 +70,7 @@ fn normalise_tokens(line: &str) -> String {
             out.push(c);
         }
     }
-    // Headers have the leader's ID since 3.8, and older tools omit it.
-    sizes(&out).replace(",\"leader_id\":ID", "")
+    sizes(&out)
 }
 
 /// The fields whose values vary from member to member.

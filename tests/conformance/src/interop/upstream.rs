@@ -81,8 +81,7 @@ impl Pair {
     async fn swap(&mut self, oxetcd: &Binary) -> Result<()> {
         let etcd = self.etcd.binary.clone();
         self.etcd.swap(&etcd, &[]).await?;
-        // Without this flag, every response would differ by the fields of etcd 3.8.
-        self.swapped.swap(oxetcd, &["--strict-responses"]).await?;
+        self.swapped.swap(oxetcd, &[]).await?;
         self.swapped.await_cluster_version(&format!("3.{}", etcd.release().1.max(5))).await
     }
 }

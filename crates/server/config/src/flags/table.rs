@@ -114,7 +114,7 @@ flags! {
         "client-memory-bytes" => client_memory_bytes: u64 = 0, Uint("uint64"), Own, Extension,
         "Memory in bytes that the requests, responses and watch backlogs of all clients may use \
          together; 0 means whatever the member itself leaves of three quarters of its memory.";
-        "strict-responses" => strict_responses: bool = false, Bool, Same, Extension,
+        "strict-responses" => strict_responses: bool = true, Bool, Own, Extension,
         "Omit the response fields that etcd 3.8 adds, such as leader_id, for JSON clients that \
          reject unknown fields.";
         "max-cpus" => max_cpus: u64 = 0, Uint("uint"), Own, Extension,

@@ -154,6 +154,7 @@ fn shared_settings_differ_only_in_meaning_and_hold_no_secret() {
         assert_ne!(shared(&[(flag, one)]), shared(&[(flag, other)]), "{flag}");
     }
     assert_eq!(shared(&[("name", "other")]), shared(&[]));
+    assert_eq!(shared(&[("strict-responses", "false")]), shared(&[]));
     let jwt = ("auth-token", "jwt");
     assert_eq!(shared(&[jwt, ("auth-token-ttl", "1")]), shared(&[jwt]));
     for url in [

@@ -174,7 +174,7 @@ async fn a_learner_serves_few_requests_until_it_is_promoted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn move_leader_transfers_leadership_to_the_target() {
-    let rig = Rig::serving(3).launch().await;
+    let rig = Rig::serving(3).with("strict-responses", false).launch().await;
     let leader = rig.leader().await;
     let follower = rig.follower().await;
     let target_id = rig.handle(follower).member().0;
