@@ -7,6 +7,8 @@ use crate::etcdserverpb::AlarmType;
 pub const DISK_FULL: &str = "no space left on device";
 /// The words between the name of a stalled disk and the duration of the stall.
 pub const DISK_STALLED: &str = "has not answered for";
+/// The end of the entry for corrupt data. The number of rows precedes it.
+pub const CORRUPT_ROWS: &str = "backend rows are corrupt";
 
 /// What an entry reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +19,8 @@ pub enum Condition {
     DiskFull,
     /// A disk write has been pending for seconds.
     DiskStalled,
+    /// The member has found corrupt rows in its backend, which raise no alarm.
+    CorruptRows,
 }
 
 impl Condition {
@@ -28,6 +32,7 @@ impl Condition {
             Some("NOSPACE") => Some(Condition::Alarm(AlarmType::Nospace, member)),
             Some("CORRUPT") => Some(Condition::Alarm(AlarmType::Corrupt, member)),
             _ if entry.starts_with(DISK_FULL) => Some(Condition::DiskFull),
+            _ if entry.ends_with(CORRUPT_ROWS) => Some(Condition::CorruptRows),
             _ => entry.contains(DISK_STALLED).then_some(Condition::DiskStalled),
         }
     }
@@ -44,6 +49,7 @@ mod tests {
             ("alarm:CORRUPT", Some(Condition::Alarm(AlarmType::Corrupt, None))),
             ("no space left on device, or address space exhausted", Some(Condition::DiskFull)),
             ("the disk of the log has not answered for 12s", Some(Condition::DiskStalled)),
+            ("2 backend rows are corrupt", Some(Condition::CorruptRows)),
             ("etcdserver: no leader", None),
         ] {
             assert_eq!(Condition::parse(entry), condition, "{entry}");

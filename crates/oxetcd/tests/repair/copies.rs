@@ -223,6 +223,21 @@ fn check_dependent_writes_fail(member: &Process, key: &str) {
 }
 
 #[test]
+fn a_member_that_has_found_a_corrupt_row_is_unhealthy() {
+    let mut member = single(&["--backend-compression=false"]);
+    eventually(&member, "etcdctl put k <VALUE>", "OK");
+    eventually(&member, "etcdctl put z last", "OK");
+    eventually(&member, "etcdctl endpoint health", "is healthy");
+    member.terminate();
+    corrupt(&member, BACKEND, "<VALUE>");
+
+    member.restart();
+    check(&member, "etcdctl get k", false, "corrupt");
+    eventually(&member, "etcdctl endpoint status", "backend rows are corrupt");
+    check(&member, "etcdctl endpoint health", false, "backend rows are corrupt");
+}
+
+#[test]
 fn a_write_that_depends_on_a_corrupt_value_is_refused_until_that_is_overwritten() {
     let mut member = single(&["--backend-compression=false"]);
     eventually(&member, &format!("etcdctl put k <OLD>{}", "x".repeat(9000)), "OK");

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use api::status::CORRUPT_ROWS;
 use backend::{Backend, Bucket, Op};
 use bytes::Bytes;
 
@@ -40,7 +41,7 @@ impl CorruptRows {
     /// Returns a message if any rows are corrupt.
     pub fn reason(&self) -> Option<String> {
         let rows = self.count.load(Ordering::Relaxed).max(self.has_uncounted().into());
-        (rows > 0).then(|| format!("{rows} backend rows are corrupt"))
+        (rows > 0).then(|| format!("{rows} {CORRUPT_ROWS}"))
     }
 
     /// Checks the pages to which new revisions are appended. This may wait for the disk.

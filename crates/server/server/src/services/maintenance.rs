@@ -181,6 +181,7 @@ pub(super) fn status_in_memory(handle: &StoreHandle) -> StatusResponse {
         errors.push(Error::NoLeader.message().to_owned());
     }
     errors.extend(handle.status.shared.alarms().texts());
+    errors.extend(handle.corrupt_rows.reason());
     errors.extend(space::keeper::trouble(handle));
     errors.extend(space::stalls::troubles(handle));
 

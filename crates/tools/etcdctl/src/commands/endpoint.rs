@@ -79,7 +79,7 @@ fn health(invocation: &Invocation) -> Outcome {
     Ok(())
 }
 
-/// Makes a linearizable read, and then looks for alarms and a full disk. A member that denies
+/// Makes a linearizable read, and then looks for alarms and local faults. A member that denies
 /// permission for the read is healthy, because it does so only after consensus has confirmed it.
 async fn check(
     watchdog: Watchdog,
@@ -112,19 +112,22 @@ async fn check(
                     });
                 }
             }
-            Ok(_) => health.error = full_disk(&client).await.unwrap_or_default(),
+            Ok(_) => health.error = local_fault(&client).await.unwrap_or_default(),
         },
     }
     health
 }
 
-/// Returns an error if the member reports a full disk, which raises no alarm. Some releases of etcd
-/// show their status only to root, so a failed call is neither an error nor logged.
-async fn full_disk(client: &Client) -> Option<String> {
+/// Returns an error if the member reports a fault that fails its `/health` but raises no alarm.
+/// Some releases of etcd show their status only to root, so a failed call is neither an error nor
+/// logged.
+async fn local_fault(client: &Client) -> Option<String> {
     let status = client.status(StatusRequest {}).with_subscriber(NoSubscriber::new()).await.ok()?;
-    let error =
-        status.errors.iter().find(|it| Condition::parse(it) == Some(Condition::DiskFull))?;
-    Some(format!("NOSPACE: {error}"))
+    status.errors.into_iter().find_map(|error| match Condition::parse(&error)? {
+        Condition::DiskFull => Some(format!("NOSPACE: {error}")),
+        Condition::CorruptRows | Condition::DiskStalled => Some(error),
+        Condition::Alarm(..) => None,
+    })
 }
 
 fn status(invocation: &Invocation) -> Outcome {
