@@ -13,6 +13,8 @@ fn a_tool_refuses_lost_flags_unless_etcds_would_run() {
     for (line, error) in [
         ("ctl|backup|restore-keys|/a| ", "after a backslash"),
         ("ctl|backup|restore-keys|/a|\u{2013}dry-run", "write --dry-run with two hyphens"),
+        ("ctl|backup|restore-keys|/a|--yes|false", "write --yes=VALUE"),
+        ("ctl|del|/shop/|\u{2013}prefix", "write --prefix with two hyphens"),
         ("ctl|backup|restore-keys|/a|--yes|--from=file:///none ", "add -- as the last"),
         ("ctl|backup|restore-keys|/a|--yes|--exclude|/b ", "add -- as the last"),
         ("ctl|backup|restore-keys|--yes|/a|/b ", "add -- as the last"),

@@ -59,7 +59,8 @@ impl Flag {
         self
     }
 
-    /// Makes the value optional, with `value` as the one that the bare flag means.
+    /// Makes the value optional, with `value` as the one that the bare flag means. The flag's
+    /// [hints](Flag::hints) must list all of its values.
     pub const fn alone(mut self, value: &'static str) -> Flag {
         self.alone = Some(value);
         self

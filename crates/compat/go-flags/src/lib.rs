@@ -5,9 +5,9 @@
 //! Commands are declared as static [`Command`] values, and parsing produces an [`Invocation`]. Both
 //! are generic over the return type `R` of a tool's commands, which is usually [`Outcome`].
 //!
-//! Every command line that cobra runs has the same meaning here. Some that it rejects are
-//! accepted if they are unambiguous: `-keys-only`, `--data_dir`, another tool's name for a flag, a
-//! flag before its command, and `-100` as a value.
+//! Every command line that cobra runs has the same meaning here, unless one of its arguments is
+//! misread (`misread.rs`). Some that it rejects are accepted if they are unambiguous: `-keys-only`,
+//! `--data_dir`, another tool's name for a flag, a flag before its command, and `-100` as a value.
 
 #![deny(unsafe_code)]
 
@@ -19,6 +19,7 @@ pub mod format;
 pub mod go;
 pub mod keyboard;
 pub mod lost;
+mod misread;
 mod parse;
 pub mod progress;
 pub mod prompt;
@@ -202,6 +203,8 @@ pub struct Invocation<R: 'static = Outcome> {
     last_flag: Option<&'static Flag>,
     /// The first flag whose value is a word that names a flag, and that other flag.
     swallowed: Option<(&'static Flag, &'static Flag)>,
+    /// The first flag without a value whose next word looks like one, but became an argument.
+    shed: Option<&'static Flag>,
 }
 
 impl<R> Invocation<R> {
@@ -219,7 +222,7 @@ impl<R> Invocation<R> {
     pub fn of_go(path: Vec<&'static Command<R>>, mut flags: Flags, parsed: go::Parsed) -> Self {
         flags.join(parsed.flags);
         let go::Parsed { args, before_dash, .. } = parsed;
-        Invocation { path, flags, args, before_dash, last_flag: None, swallowed: None }
+        Invocation { path, flags, args, before_dash, last_flag: None, swallowed: None, shed: None }
     }
 }
 

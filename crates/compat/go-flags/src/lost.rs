@@ -8,6 +8,7 @@ use super::{
     Invocation,
     exit::{Failure, Outcome},
     flag::Kind,
+    misread,
     parse::long_flag,
     path_text,
 };
@@ -30,7 +31,7 @@ pub fn is_blank(word: &str) -> bool {
     ends_with_blank(word) && word.chars().all(is_invisible)
 }
 
-fn is_invisible(character: char) -> bool {
+pub(crate) fn is_invisible(character: char) -> bool {
     character.is_whitespace() || matches!(character, '\u{200b}' | '\u{feff}')
 }
 
@@ -80,6 +81,7 @@ pub fn check<R>(
     }
 
     let doubt = invocation.swallowed.map(|(flag, other)| swallowed(flag.name, other.name));
+    let doubt = doubt.or_else(|| invocation.shed.map(misread::shed));
     let doubt = doubt.or_else(|| args.iter().find_map(|arg| doubtful_argument(invocation, arg)));
     match doubt {
         Some(doubt) if sort != Sort::Etcd => Err(doubt),
@@ -138,15 +140,10 @@ fn doubtful_argument<R>(invocation: &Invocation<R>, arg: &str) -> Option<String>
     if is_blank(arg) {
         return Some(format!("an argument is blank; {BACKSLASH}, or put -- before the argument"));
     }
-    if let Some(flag) = long_flag(&invocation.flags, arg.trim_start_matches(is_invisible)) {
-        return Some(format!(
-            "an argument has a blank before --{}; {BACKSLASH}, or put -- before the argument",
-            flag.name
-        ));
-    }
 
-    let name = arg.strip_prefix(TYPOGRAPHIC_DASHES)?.trim_start_matches('-');
-    let name = name.trim_start_matches(TYPOGRAPHIC_DASHES).split('=').next()?;
-    let name = invocation.flags.find(name)?.name;
-    Some(format!("an argument starts with a typographic dash; write --{name} with two hyphens"))
+    let flag = long_flag(&invocation.flags, arg.trim_start_matches(is_invisible))?;
+    Some(format!(
+        "an argument has a blank before --{}; {BACKSLASH}, or put -- before the argument",
+        flag.name
+    ))
 }

@@ -4,6 +4,7 @@ use super::{
     Command, Invocation,
     find::known_flags,
     flag::{Flag, Flags},
+    misread,
 };
 
 /// Parses the words that remain after the command names. Flags may appear anywhere before `--`.
@@ -14,8 +15,10 @@ pub fn parse<R>(
     let mut flags = known_flags(&path);
     let takes_command_line = path.last().is_some_and(|command| command.takes_command_line);
     let mut before_dash = None;
-    let mut last_flag = None;
+    let mut last_flag: Option<&Flag> = None;
     let mut swallowed = None;
+    let mut shed = None;
+    let mut bare_flag = None;
     let mut args = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
@@ -30,6 +33,8 @@ pub fn parse<R>(
             args.extend(words.by_ref().cloned());
             None
         } else if !text.starts_with('-') || text == "-" || is_dashed_argument(&text, &flags) {
+            let is_shed = |flag: &&Flag| misread::may_be_value(flag, &text, args.is_empty());
+            shed = shed.or(bare_flag.filter(is_shed));
             args.push(word.clone());
             None
         } else if let Some(long) = text.strip_prefix("--") {
@@ -47,8 +52,12 @@ pub fn parse<R>(
         if swallowed.is_none() && words.len() < rest.len() {
             swallowed = last_flag.zip(long_flag(&flags, &String::from_utf8_lossy(&rest[0])));
         }
+        bare_flag = last_flag.filter(|flag| flag.stands_alone() && !text.contains('='));
     }
-    Ok(Invocation { path, flags, args, before_dash, last_flag, swallowed })
+
+    let invocation = Invocation { path, flags, args, before_dash, last_flag, swallowed, shed };
+    misread::check(&invocation)?;
+    Ok(invocation)
 }
 
 /// Returns whether a word that starts with a dash is nevertheless an argument, like `-100` or

@@ -123,7 +123,10 @@ fn head(flag: &Flag) -> String {
         Kind::List => " strings",
         Kind::Texts => " stringArray",
     };
-    dashes + kind
+    match flag.value_alone().filter(|_| flag.kind != Kind::Bool) {
+        Some(_) => format!("{dashes}[={}]", flag.hints.join("|")),
+        None => dashes + kind,
+    }
 }
 
 fn default(flag: &Flag) -> String {

@@ -57,6 +57,36 @@ fn unambiguous_prefixes_of_command_names_are_accepted() {
 }
 
 #[test]
+fn a_flag_or_its_value_never_becomes_the_end_of_a_range() {
+    for (line, error) in [
+        ("get k --decode json", "write --decode=VALUE"),
+        ("get k --decode yml", "write --decode=VALUE"),
+        ("get --decode JSON k", "write --decode=VALUE"),
+        ("get --decode json", "write --decode=VALUE"),
+        ("get k --reveal true", "write --reveal=VALUE"),
+        ("del /a --prev-kv true", "write --prev-kv=VALUE"),
+        ("watch --prev-kv false /a", "write --prev-kv=VALUE"),
+        ("del /shop/ \u{2013}prefix", "write --prefix with two hyphens"),
+        ("del \u{2011}\u{2011}prefix /shop/", "write --prefix with two hyphens"),
+        ("put k v \u{2014}lease=1", "write --lease with two hyphens"),
+        ("del /shop/ \u{2013}prefx", "the end of the range"),
+        ("del /shop/ \u{200b}--prefix", "the end of the range"),
+    ] {
+        let message = parse(line).err().unwrap_or_default();
+        assert!(message.contains(error), "{line}: {message}");
+    }
+
+    check("get --decode a b", "etcdctl get", &["a", "b"]);
+    check("get a --decode=json b", "etcdctl get", &["a", "b"]);
+    check("get --decode -- json", "etcdctl get", &["json"]);
+    check("get --prefix true", "etcdctl get", &["true"]);
+    check("put k --prev-kv true", "etcdctl put", &["k", "true"]);
+    check("put k -- \u{2013}lease", "etcdctl put", &["k", "\u{2013}lease"]);
+    check("get \u{2013}a \u{2013}b", "etcdctl get", &["\u{2013}a", "\u{2013}b"]);
+    check("lock l echo \u{2013}ttl", "etcdctl lock", &["l", "echo", "\u{2013}ttl"]);
+}
+
+#[test]
 fn every_unknown_subcommand_fails_and_suggests_the_nearest() {
     let read = |line: String| go_flags::read(&ROOT, &words(&line)).err().map(|it| it.message);
     for parent in ROOT.children.iter().filter(|command| !command.children.is_empty()) {

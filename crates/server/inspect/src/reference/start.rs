@@ -47,6 +47,10 @@ pub(super) fn entries() -> Vec<Entry> {
             .or("an argument starts with a typographic dash")
             .cause("a tool would have ignored a word, or taken a flag for an argument")
             .remedy("quote a value that has spaces, and start each flag with two hyphens"),
+        error("is not its value, but an argument")
+            .or("the end of the range starts with a typographic dash or an invisible character")
+            .cause("a tool would have taken a flag or its value for a key or the end of a range")
+            .remedy("write the flag as `--flag=value`, or put `--` before the arguments"),
         error("the path is not valid UTF-8")
             .cause("the variable names a directory in another encoding")
             .remedy("rename the directory, or link to it, and correct the variable"),

@@ -14,7 +14,7 @@ use super::{Show, Style, decode, json_line, paint::Screen, text};
 pub const DECODE: Flag = Flag::new(
     "decode",
     Kind::Text,
-    "decode Kubernetes objects and JSON values, and print them as yaml or json",
+    "decode Kubernetes objects and JSON values, and print them as yaml (the default) or json",
 )
 .alone("yaml")
 .hints(&["yaml", "json"]);
