@@ -29,6 +29,9 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     /// served once its message has arrived, even if the client has not closed its side.
     fn streams_requests(&self, path: &str) -> bool;
 
+    /// Returns whether a gRPC method responds with a stream of messages.
+    fn streams_responses(&self, path: &str) -> bool;
+
     /// Returns the size of the largest message that the fast path accepts.
     fn receive_max(&self) -> usize;
 

@@ -50,6 +50,10 @@ impl Application for Echo {
         None
     }
 
+    fn streams_responses(&self, _: &str) -> bool {
+        false
+    }
+
     fn streams_requests(&self, _: &str) -> bool {
         false
     }

@@ -104,6 +104,35 @@ fn create(watch_id: i64) -> RequestUnion {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unread_snapshot_ends_as_clients_expect_at_its_deadline() {
+    let member = Process::member(&[]);
+    let proxy = proxy_of(&member.address(), &[]);
+    client_of(&member).await.put(put_request("large", "x".repeat(1 << 20))).await.unwrap();
+
+    for server in [&member, &proxy] {
+        let socket = TcpStream::connect(server.address()).await.unwrap();
+        let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
+        tokio::spawn(connection);
+        let url = format!("http://{}{}", server.address(), Method::Snapshot.path());
+        let head = http::Request::post(url).header("content-type", "application/grpc");
+        let head = head.header("grpc-timeout", "2S").body(()).unwrap();
+        let (response, mut requests) = client.send_request(head, false).unwrap();
+        requests.send_data(framed(()), true).unwrap();
+
+        let end = async {
+            let (head, mut body) = response.await?.into_parts();
+            while body.data().await.transpose()?.is_some() {}
+            Ok::<_, h2::Error>(body.trailers().await?.unwrap_or(head.headers))
+        };
+        match timeout(PATIENCE, end).await.unwrap() {
+            Err(reset) => assert_eq!(reset.reason(), Some(h2::Reason::CANCEL)),
+            // On a busy machine, the deadline may pass before flow control blocks the response.
+            Ok(trailers) => assert_eq!(trailers["grpc-status"], "4"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stream_of_renewals_stays_open_while_its_member_restarts() {
     let mut member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);

@@ -201,12 +201,20 @@ pub(super) async fn while_wanted<T>(
     .await
 }
 
+/// The deadline of a gRPC call.
+#[derive(Clone, Copy)]
+pub(super) struct Deadline {
+    pub(super) at: Instant,
+    /// Whether the call responds with a stream of messages.
+    pub(super) is_of_stream: bool,
+}
+
 /// Sends a whole response. It is not an error if the client disconnects first. If flow control
 /// still blocks the response at `deadline`, no status can reach the client, so the stream is reset.
 pub(super) fn send(
     mut respond: SendResponse<Payload>,
     response: Response<Body>,
-    deadline: Option<Instant>,
+    deadline: Option<Deadline>,
     outbound: &Outbound,
 ) -> impl Future<Output = ()> {
     // The head is sent at once, so that the future of an idle stream does not keep it.
@@ -232,7 +240,7 @@ async fn send_body(
     mut stream: SendStream<Payload>,
     mut body: Body,
     is_urgent: bool,
-    deadline: Option<Instant>,
+    deadline: Option<Deadline>,
     outbound: &Outbound,
 ) -> Result<(), h2::Error> {
     let mut unchecked = 0;
@@ -273,12 +281,16 @@ async fn send_body(
                     // Boxing keeps the futures of idle streams small.
                     let sent = Box::pin(sent);
                     let is_open = match deadline {
-                        Some(at) => tokio::time::timeout_at(at, sent).await == Ok(true),
+                        Some(it) => tokio::time::timeout_at(it.at, sent).await == Ok(true),
                         None => sent.await,
                     };
                     if !is_open {
-                        // After CANCEL, Go's etcd client would repeat a write that is applied.
-                        stream.send_reset(Reason::INTERNAL_ERROR);
+                        // gRPC clients report CANCEL as their expired deadline. After it, Go's etcd
+                        // client would repeat a unary write that is applied.
+                        stream.send_reset(match deadline {
+                            Some(Deadline { is_of_stream: true, .. }) => Reason::CANCEL,
+                            _ => Reason::INTERNAL_ERROR,
+                        });
                         return Ok(());
                     }
                 }
@@ -345,15 +357,16 @@ mod tests {
         (reset, server.await.unwrap())
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn an_unread_response_is_not_reset_as_canceled_at_its_deadline() {
+    /// Returns the reset of a response that its client does not read before the deadline.
+    async fn reset_at_deadline(is_of_stream: bool) -> Reason {
         let (near, far) = tokio::io::duplex(1 << 20);
         tokio::spawn(async move {
             let mut connection = h2::server::Builder::new().handshake(far).await.unwrap();
             let (_, respond) = connection.accept().await.unwrap().unwrap();
             let body = http_body_util::Full::new(Bytes::from(vec![7; 1 << 20]));
             let response = Response::new(Body::new(body));
-            let deadline = Some(Instant::now() + Duration::from_secs(1));
+            let deadline =
+                Some(Deadline { at: Instant::now() + Duration::from_secs(1), is_of_stream });
             tokio::spawn(async move { send(respond, response, deadline, &Outbound::new()).await });
             while connection.accept().await.is_some() {}
         });
@@ -361,7 +374,13 @@ mod tests {
         tokio::spawn(connection);
         let request = Request::post("http://localhost/").body(()).unwrap();
         let (_response, mut body) = sender.send_request(request, false).unwrap();
-        assert_eq!(poll_fn(|cx| body.poll_reset(cx)).await.unwrap(), Reason::INTERNAL_ERROR);
+        poll_fn(|cx| body.poll_reset(cx)).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unread_response_is_reset_as_canceled_at_its_deadline_only_if_it_is_a_stream() {
+        assert_eq!(reset_at_deadline(false).await, Reason::INTERNAL_ERROR);
+        assert_eq!(reset_at_deadline(true).await, Reason::CANCEL);
     }
 
     #[tokio::test(start_paused = true)]

@@ -328,7 +328,10 @@ impl<S: Io, A: Application> Connection<S, A> {
         let application = self.application.clone();
         let outbound = self.outbound.clone();
         let mut request = Request::from_parts(head, body);
-        let deadline = grpc::deadline(request.headers()).map(|timeout| Instant::now() + timeout);
+        let deadline = grpc::deadline(request.headers()).map(|timeout| exchange::Deadline {
+            at: Instant::now() + timeout,
+            is_of_stream: application.streams_responses(request.uri().path()),
+        });
         let is_call = grpc::is_call(&request);
         let is_stream = is_call && application.streams_requests(request.uri().path());
         if is_call && !is_stream {

@@ -173,6 +173,10 @@ impl Application for Router {
         GrpcMethod::find(path).is_some_and(|method| method.kind() == Kind::BidiStream)
     }
 
+    fn streams_responses(&self, path: &str) -> bool {
+        GrpcMethod::find(path).is_some_and(|method| method.kind() != Kind::Unary)
+    }
+
     fn receive_max(&self) -> usize {
         self.member.limits().grpc_bytes_max
     }

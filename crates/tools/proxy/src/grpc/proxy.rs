@@ -282,6 +282,10 @@ impl Application for ProxyConnection {
         go_text::protojson::method(path).is_some_and(|method| method.client_streams)
     }
 
+    fn streams_responses(&self, path: &str) -> bool {
+        go_text::protojson::method(path).is_some_and(|method| method.server_streams)
+    }
+
     fn receive_max(&self) -> usize {
         forward::REQUEST_MAX
     }
