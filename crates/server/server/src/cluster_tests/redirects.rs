@@ -197,6 +197,25 @@ async fn a_watch_moves_only_in_place_of_being_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn streams_get_no_leader_and_are_counted_once_the_other_voters_have_stopped() {
+    let (mut rig, follower, channel) = follower_of(Rig::serving(3)).await;
+    let mut watches = WatchClient::new(channel);
+    let request = || from_go(stream::pending::<WatchRequest>(), &["hasleader"]);
+    let mut open = watches.watch(request()).await.unwrap().into_inner();
+
+    for number in rig.numbers_except(follower) {
+        rig.stop(number).await;
+    }
+
+    assert!(lacks_leader(tokio::time::timeout(TIMEOUT, open.message()).await.unwrap()));
+    assert!(lacks_leader(watches.watch(request()).await));
+    let metrics = member_runtime::reports::exposition::text(rig.handle(follower));
+    let streams = r#"etcd_server_client_requests_total{client_api_version="3.7",type="stream"} 2"#;
+    assert!(String::from_utf8(metrics).unwrap().lines().any(|line| line == streams));
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_watch_is_served_if_it_might_move_to_a_learner() {
     let rig = Rig::serving(3).with_short_elections().with("strict-reconfig-check", false);
     let (rig, follower, channel) = follower_of(rig).await;

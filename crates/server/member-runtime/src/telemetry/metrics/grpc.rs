@@ -106,8 +106,8 @@ impl GrpcMetrics {
         Some(Call { method, began: Instant::now(), code: CANCELED, span: None, message: None })
     }
 
-    /// Counts an admitted call by its client's version.
-    pub fn admitted(&self, call: Option<&Call>, version: &str) {
+    /// Counts a call by its client's version, whether or not it is then served.
+    pub fn count_request(&self, call: Option<&Call>, version: &str) {
         let Some(call) = call else { return };
         let kind = usize::from(call.method.is_stream);
         if let Some(counters) = self.versions.read().get(version) {
@@ -220,8 +220,8 @@ mod tests {
         let metrics = GrpcMetrics::new(&registry, true);
         let method = &metrics.methods["/etcdserverpb.KV/Range"];
         let call = metrics.start("/etcdserverpb.KV/Range");
-        metrics.admitted(call.as_ref(), "3.5.0");
-        metrics.admitted(call.as_ref(), "\u{1}");
+        metrics.count_request(call.as_ref(), "3.5.0");
+        metrics.count_request(call.as_ref(), "\u{1}");
         call.unwrap().end(Some(&Status::invalid_argument("")));
         drop(metrics.start("/etcdserverpb.KV/Range"));
         assert_eq!(method.started.get(), 2);

@@ -219,8 +219,8 @@ impl Grpc {
             Input::Body(_) => BUFFER_BYTES,
         };
 
-        let serving = self.admit(call, headers, &mut record, bytes).and_then(|version| {
-            observers.metrics.grpc.admitted(metrics.as_ref(), version);
+        let admitted = self.admit(call, headers, &mut record, metrics.as_ref(), bytes);
+        let serving = admitted.and_then(|()| {
             let method = call.method.ok_or_else(|| unknown(call.path))?;
             input.begin(headers, metrics.as_ref())?;
             Ok(methods::dispatch(method, &self.member, call, input))
@@ -255,14 +255,15 @@ impl Grpc {
     }
 
     /// Checks a call before its request is decoded, in etcd's order, and reserves `bytes` for the
-    /// request. Returns the API version that the client reports.
-    fn admit<'a>(
+    /// request.
+    fn admit(
         &self,
         call: &Call<'_>,
-        headers: &'a HeaderMap,
+        headers: &HeaderMap,
         record: &mut Record,
+        metrics: Option<&metrics::Call>,
         bytes: usize,
-    ) -> Result<&'a str, Failure> {
+    ) -> Result<(), Failure> {
         let status = &self.member.status;
         if status.is_learner() && !call.has(Flag::Learner) {
             return Err(Error::NotSupportedForLearner.into());
@@ -271,6 +272,7 @@ impl Grpc {
         let version = headers.get("client-api-version");
         let version = std::str::from_utf8(version.map_or(&[], HeaderValue::as_bytes))
             .map_err(|_| Error::InvalidClientApiVersion)?;
+        self.member.observers().metrics.grpc.count_request(metrics, version);
 
         if let Some(redirect) = &call.redirect {
             redirect.check_stream()?;
@@ -283,7 +285,7 @@ impl Grpc {
         // A larger message has had its memory since its first frame.
         record.reserve(bytes.min(BUFFER_BYTES), call.need(bytes))?;
         record.memory.resize(calls::CALL_BYTES + bytes);
-        Ok(version)
+        Ok(())
     }
 
     /// Returns whether a call that requires a leader is rejected at once. Whatever would close a
