@@ -2,7 +2,7 @@
 //! IDs depend on the exact text.
 //!
 //! [`Parts`] only splits and joins a URL. [`Url`] also validates each part, like current versions
-//! of Go.
+//! of Go. [`parse_address`] adds etcd's rules for the URLs of members and listeners.
 
 use core::net::{IpAddr, Ipv6Addr};
 use std::fmt;
@@ -130,6 +130,44 @@ impl Url {
     /// The file of a unix URL's socket: `unix://a:1` and `unix:///run/x` mean `a:1` and `/run/x`.
     pub fn socket_path(&self) -> String {
         format!("{}{}", self.host, self.path)
+    }
+}
+
+/// The start of the error for an address with another scheme.
+pub const BAD_SCHEME: &str = "URL scheme must be http, https, unix, or unixs";
+
+/// Parses the URL of a member or a listener with etcd's rules and error texts. An HTTP URL has
+/// `host:port` and no path. As in etcd, the port need not be one that can be dialed.
+pub fn parse_address(text: &str) -> Result<Url, String> {
+    let text = text.trim();
+    let url = Url::parse(text)?;
+    match url.scheme() {
+        "http" | "https" if !has_host_and_port(url.host()) => {
+            Err(format!("URL address does not have the form \"host:port\": {text}"))
+        }
+        "http" | "https" if !url.path().is_empty() => {
+            Err(format!("URL must not contain a path: {text}"))
+        }
+        "http" | "https" | "unix" | "unixs" => Ok(url),
+        _ => Err(format!("{BAD_SCHEME}: {text}")),
+    }
+}
+
+/// Parses at least one address, and sorts them by their text. Duplicates are kept.
+pub fn parse_addresses<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Url>, String> {
+    let mut urls = texts.into_iter().map(parse_address).collect::<Result<Vec<_>, _>>()?;
+    if urls.is_empty() {
+        return Err("no valid URLs given".to_owned());
+    }
+    urls.sort_by_cached_key(Url::to_string);
+    Ok(urls)
+}
+
+/// Returns whether Go's `net.SplitHostPort` accepts this, which needs one colon outside brackets.
+fn has_host_and_port(host: &str) -> bool {
+    match host.strip_prefix('[') {
+        Some(rest) => rest.split_once(']').is_some_and(|(_, port)| port.starts_with(':')),
+        None => host.matches(':').count() == 1,
     }
 }
 

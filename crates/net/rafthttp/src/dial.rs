@@ -60,12 +60,12 @@ pub(crate) async fn dial(dial: &dyn Dial, url: &PeerUrl, fresh: Duration) -> io:
 
 impl Dial for tls::Connector {
     fn dial<'a>(&'a self, url: &'a PeerUrl) -> Dialing<'a> {
-        let scheme = if url.scheme.is_tls() { tls::Scheme::Tls } else { tls::Scheme::Plain };
+        let scheme = if url.is_tls { tls::Scheme::Tls } else { tls::Scheme::Plain };
         Box::pin(async move {
-            let connected = if url.scheme.is_unix() {
+            let connected = if url.is_unix {
                 self.connect_unix(scheme, Path::new(url.host())).await
             } else {
-                self.connect(scheme, url.host(), url.port()).await
+                self.connect(scheme, url.host(), url.port()?).await
             };
             match connected {
                 Ok(stream) => Ok(Box::new(stream) as BoxIo),

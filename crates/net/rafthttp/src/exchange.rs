@@ -82,12 +82,10 @@ pub(crate) fn request(
     path: &str,
     body: Body,
 ) -> Result<Request<Body>, ExchangeError> {
-    // Go sends the socket's path as the host, but that is not a valid header value.
-    let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
     Request::builder()
         .method(method)
         .uri(path)
-        .header(header::HOST, host)
+        .header(header::HOST, url.authority())
         .body(body)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error).into())
 }

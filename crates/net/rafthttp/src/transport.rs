@@ -112,11 +112,10 @@ impl Transport {
         Ok(())
     }
 
-    /// Replaces the URLs of a peer. Does nothing if it is unknown.
+    /// Replaces the URLs of a peer, or adds it if it is unknown.
     pub fn update_peer(&self, id: MemberId, urls: &[String]) -> Result<(), UrlError> {
-        let parsed = parse_urls(urls)?;
-        let Some(peer) = self.peer(id) else { return Ok(()) };
-        peer.update(parsed);
+        let Some(peer) = self.peer(id) else { return self.add_peer(id, urls) };
+        peer.update(parse_urls(urls)?);
         tracing::info!(
             "local-member-id" = %self.shared.config.member,
             "updated-remote-peer-id" = %id,

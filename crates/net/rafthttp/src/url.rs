@@ -1,61 +1,56 @@
-//! Parses peer URLs with etcd's rules and error texts, and picks which of a peer's URLs to use.
+//! Turns peer URLs into addresses to dial, and picks which of a peer's URLs to use.
 
-use std::{fmt, str::FromStr, sync::Arc};
+use std::{fmt, io, str::FromStr, sync::Arc};
 
+use go_text::url::{Url, parse_address, parse_addresses};
 use parking_lot::Mutex;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scheme {
-    Http,
-    Https,
-    Unix,
-    Unixs,
-}
-
-impl Scheme {
-    pub fn is_tls(self) -> bool {
-        matches!(self, Scheme::Https | Scheme::Unixs)
-    }
-
-    pub fn is_unix(self) -> bool {
-        matches!(self, Scheme::Unix | Scheme::Unixs)
-    }
-}
 
 /// One URL of a peer: `scheme://host:port`, or `unix://path`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PeerUrl {
     text: String,
-    pub scheme: Scheme,
-    /// `host:port`, or the path of a Unix socket.
+    pub is_tls: bool,
+    pub is_unix: bool,
+    /// The value of the `Host` header.
     authority: String,
+    host: String,
+    port: String,
 }
 
 impl PeerUrl {
-    /// Returns `host:port`, or the path of a Unix socket.
+    /// Returns the value of the `Host` header.
     pub fn authority(&self) -> &str {
         &self.authority
     }
 
     /// Returns the host without brackets, or the path of a Unix socket.
     pub fn host(&self) -> &str {
-        if self.scheme.is_unix() {
-            return &self.authority;
-        }
-        let host = self.authority.rsplit_once(':').map_or("", |(host, _)| host);
-        host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+        &self.host
     }
 
-    /// Returns the port, or 0 for a Unix socket.
-    pub fn port(&self) -> u16 {
-        if self.scheme.is_unix() {
-            return 0;
-        }
-        self.authority.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0)
+    /// Returns the TCP port. As in etcd, one that is out of range fails only when it is dialed.
+    pub fn port(&self) -> io::Result<u16> {
+        let invalid = |_| io::Error::other(format!("address {}: invalid port", self.authority));
+        self.port.parse().map_err(invalid)
     }
 
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+}
+
+impl From<Url> for PeerUrl {
+    fn from(url: Url) -> PeerUrl {
+        let is_unix = url.is_unix();
+        PeerUrl {
+            text: url.to_string(),
+            is_tls: url.is_tls(),
+            is_unix,
+            // Go sends the socket's path as the host, but that is not a valid header value.
+            authority: if is_unix { "localhost" } else { url.host() }.to_owned(),
+            host: if is_unix { url.socket_path() } else { url.hostname().to_owned() },
+            port: url.port().to_owned(),
+        }
     }
 }
 
@@ -65,62 +60,23 @@ impl fmt::Display for PeerUrl {
     }
 }
 
+/// etcd's message for an invalid URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum UrlError {
-    #[error("no valid URLs given")]
-    None,
-    #[error("URL scheme must be http, https, unix, or unixs: {0}")]
-    Scheme(String),
-    #[error("URL address does not have the form \"host:port\": {0}")]
-    Port(String),
-    #[error("URL must not contain a path: {0}")]
-    Path(String),
-}
+#[error("{0}")]
+pub struct UrlError(String);
 
 impl FromStr for PeerUrl {
     type Err = UrlError;
 
     fn from_str(text: &str) -> Result<PeerUrl, UrlError> {
-        let text = text.trim();
-        let (scheme, rest) =
-            text.split_once("://").ok_or_else(|| UrlError::Scheme(text.to_owned()))?;
-        let scheme = match scheme {
-            "http" => Scheme::Http,
-            "https" => Scheme::Https,
-            "unix" => Scheme::Unix,
-            "unixs" => Scheme::Unixs,
-            _ => return Err(UrlError::Scheme(text.to_owned())),
-        };
-        if !scheme.is_unix() {
-            if rest.contains(['/', '?', '#']) {
-                return Err(UrlError::Path(text.to_owned()));
-            }
-            check_authority(rest).ok_or_else(|| UrlError::Port(text.to_owned()))?;
-        }
-        Ok(PeerUrl { text: text.to_owned(), scheme, authority: go_text::url::decode_zone(rest) })
+        parse_address(text).map(PeerUrl::from).map_err(UrlError)
     }
-}
-
-/// Checks for `host:port` with a numeric port, brackets around an IPv6 address, and only characters
-/// that are valid in a `Host` header.
-fn check_authority(authority: &str) -> Option<()> {
-    let (host, port) = authority.rsplit_once(':')?;
-    let bracketed = host.starts_with('[') && host.ends_with(']');
-    let plain = !host.contains([':', '[', ']']);
-    let clean = host.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'@');
-    let numeric = port.bytes().all(|byte| byte.is_ascii_digit()) && port.parse::<u16>().is_ok();
-    ((bracketed || plain) && clean && numeric).then_some(())
 }
 
 /// Parses a list of URLs, and sorts them by their text as etcd does.
 pub fn parse_urls<S: AsRef<str>>(texts: &[S]) -> Result<Vec<PeerUrl>, UrlError> {
-    if texts.is_empty() {
-        return Err(UrlError::None);
-    }
-    let mut urls =
-        texts.iter().map(|text| text.as_ref().parse()).collect::<Result<Vec<PeerUrl>, _>>()?;
-    urls.sort();
-    Ok(urls)
+    let urls = parse_addresses(texts.iter().map(AsRef::as_ref)).map_err(UrlError)?;
+    Ok(urls.into_iter().map(PeerUrl::from).collect())
 }
 
 /// Picks the URL of a peer. It returns the same one until that fails.
@@ -172,27 +128,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_read_as_etcd_reads_them() {
-        let url: PeerUrl = " http://127.0.0.1:2380 ".parse().unwrap();
-        assert_eq!(
-            (url.host(), url.port(), url.as_str()),
-            ("127.0.0.1", 2380, "http://127.0.0.1:2380")
-        );
-        let url: PeerUrl = "https://[::1]:12".parse().unwrap();
-        assert_eq!((url.host(), url.port(), url.scheme), ("::1", 12, Scheme::Https));
-        let url: PeerUrl = "unix://m1.sock:0".parse().unwrap();
-        assert_eq!((url.host(), url.port()), ("m1.sock:0", 0));
-
-        let fails = |text: &str| text.parse::<PeerUrl>().unwrap_err().to_string();
-        assert_eq!(fails("ftp://a:1"), "URL scheme must be http, https, unix, or unixs: ftp://a:1");
-        assert_eq!(fails("a:1"), "URL scheme must be http, https, unix, or unixs: a:1");
-        assert_eq!(fails("http://a"), "URL address does not have the form \"host:port\": http://a");
-        assert_eq!(fails("http://a:1/"), "URL must not contain a path: http://a:1/");
-        for bad in ["http://::1:1", "http://a:b", "http://a b:1", "http://a:99999", "http://u@a:1"]
-        {
-            assert!(fails(bad).starts_with("URL address"), "{bad}");
+    fn every_url_that_a_member_may_have_becomes_an_address() {
+        for (text, authority, host, port) in [
+            (" http://127.0.0.1:2380 ", "127.0.0.1:2380", "127.0.0.1", Some(2380)),
+            ("HTTPS://[::1]:12", "[::1]:12", "::1", Some(12)),
+            ("http://user@a:1?query#fragment", "a:1", "a", Some(1)),
+            ("http://a:223800", "a:223800", "a", None),
+            ("unix://m1.sock:0", "localhost", "m1.sock:0", Some(0)),
+            ("unix:/run/a%20b", "localhost", "/run/a b", None),
+        ] {
+            membership::urls::parse([text]).unwrap();
+            let url: PeerUrl = text.parse().unwrap();
+            assert_eq!((url.authority(), url.host(), url.port().ok()), (authority, host, port));
         }
-        assert_eq!(parse_urls::<&str>(&[]), Err(UrlError::None));
     }
 
     #[test]
@@ -216,6 +164,6 @@ mod tests {
     fn a_zone_is_decoded_for_dialing() {
         let text = "http://[fe80::1%25eth0]:2380";
         let url: PeerUrl = text.parse().unwrap();
-        assert_eq!((url.host(), url.port(), url.as_str()), ("fe80::1%eth0", 2380, text));
+        assert_eq!((url.host(), url.port().unwrap(), url.as_str()), ("fe80::1%eth0", 2380, text));
     }
 }

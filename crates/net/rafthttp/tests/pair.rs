@@ -264,6 +264,17 @@ async fn peers_can_be_removed_added_and_updated() {
     until("loss", || b.transport.active_since(a.id).is_none()).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_corrects_a_url_that_was_invalid_or_cannot_be_dialed() {
+    let (a, b) = pair().await;
+    for (url, is_valid) in [("nonsense", false), ("http://127.0.0.1:223800", true)] {
+        a.transport.remove_peer(b.id);
+        assert_eq!(a.transport.add_peer(b.id, &[url.to_owned()]).is_ok(), is_valid);
+        a.transport.update_peer(b.id, &b.urls()).unwrap();
+        until("streams", || a.transport.has_streams(b.id)).await;
+    }
+}
+
 fn snapshot_message(from: &Member, to: &Member, index: u64) -> Message {
     let metadata = SnapshotMetadata { index, term: 1, conf_state: None };
     let data = Bytes::from_static(b"{\"members\":{}}");

@@ -20,13 +20,7 @@ use std::collections::BTreeSet;
 
 use logging::{Concern, Notice};
 
-use crate::{
-    flags::Kind,
-    meant,
-    parse::Failure,
-    settings::Config,
-    urls::{UrlList, parse_urls},
-};
+use crate::{flags::Kind, meant, parse::Failure, settings::Config, urls::UrlList};
 use decode::{Decoder, Text};
 use node::{Entry, Node, Value};
 
@@ -115,7 +109,7 @@ fn set_urls(
     for (key, name_in_error) in URL_KEYS {
         for url in given(key) {
             // Try etcd's format first, because it keeps duplicate URLs.
-            if let Ok(list) = parse_urls(url.text.split(',')) {
+            if let Ok(list) = go_text::url::parse_addresses(url.text.split(',')) {
                 *(url.field)(config) = UrlList::of(list);
                 continue;
             }

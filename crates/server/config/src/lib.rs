@@ -44,5 +44,5 @@ pub use settings::{
     MAX_SUGGESTED_QUOTA_BYTES, TlsConfig, TracingConfig,
 };
 pub use systemd::{notify_supervisor, time_span, watchdog_limit};
-pub use urls::{UrlList, UrlsMap, parse_urls};
+pub use urls::{UrlList, UrlsMap};
 pub use validate::check_autopilot_time;

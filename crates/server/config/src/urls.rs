@@ -1,48 +1,14 @@
 //! Lists of URLs, as in `--listen-client-urls`, `--cors` and `--initial-cluster`.
-//!
-//! The rules and error texts are etcd's: the scheme is http, https, unix or unixs, an HTTP URL has
-//! `host:port` and no path, and lists are sorted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use go_text::quote::quote;
+use go_text::{
+    quote::quote,
+    url::{BAD_SCHEME, parse_addresses},
+};
 
 use crate::Url;
-
-const BAD_SCHEME: &str = "URL scheme must be http, https, unix, or unixs";
-
-/// Parses URLs and sorts them by their text. Duplicates are kept.
-pub fn parse_urls<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Url>, String> {
-    let mut urls = texts.map(|text| parse_one(text.trim())).collect::<Result<Vec<_>, _>>()?;
-    urls.sort_by_cached_key(Url::to_string);
-    Ok(urls)
-}
-
-fn parse_one(text: &str) -> Result<Url, String> {
-    let url = Url::parse(text)?;
-    match url.scheme() {
-        "http" | "https" => {
-            if !has_host_and_port(url.host()) {
-                return Err(format!("URL address does not have the form \"host:port\": {text}"));
-            }
-            if !url.path().is_empty() {
-                return Err(format!("URL must not contain a path: {text}"));
-            }
-            Ok(url)
-        }
-        "unix" | "unixs" => Ok(url),
-        _ => Err(format!("{BAD_SCHEME}: {text}")),
-    }
-}
-
-/// Returns whether Go's `net.SplitHostPort` accepts this, which needs one colon outside brackets.
-fn has_host_and_port(host: &str) -> bool {
-    match host.strip_prefix('[') {
-        Some(rest) => rest.split_once(']').is_some_and(|(_, port)| port.starts_with(':')),
-        None => host.matches(':').count() == 1,
-    }
-}
 
 /// The value of a URL flag. It is sorted and deduplicated, and may include an allowed value that is
 /// not a URL, such as `*` for origins.
@@ -74,7 +40,7 @@ impl UrlList {
             self.values.insert(text.to_string());
             return Ok(());
         }
-        let mut urls = parse_urls(text.split(','))?;
+        let mut urls = parse_addresses(text.split(','))?;
         urls.dedup_by_key(|url| url.to_string());
         *self = UrlList::of(urls);
         Ok(())
@@ -149,7 +115,7 @@ impl UrlsMap {
         }
         let mut members = BTreeMap::new();
         for (name, urls) in texts {
-            members.insert(name.to_string(), parse_urls(urls.into_iter())?);
+            members.insert(name.to_string(), parse_addresses(urls)?);
         }
         Ok(UrlsMap(members))
     }
@@ -219,7 +185,7 @@ mod tests {
             ("http://a:1,b", "URL scheme must be http, https, unix, or unixs: b"),
         ];
         for (text, error) in cases {
-            assert_eq!(parse_urls(text.split(',')), Err(error.to_string()));
+            assert_eq!(parse_addresses(text.split(',')), Err(error.to_string()));
         }
     }
 

@@ -91,7 +91,7 @@ impl PeerQuery {
 
     async fn send_one(&self, url: &str, path: &str, body: Option<Bytes>) -> Result<Response> {
         let url: PeerUrl = url.parse()?;
-        let is_tls = url.scheme.is_tls();
+        let is_tls = url.is_tls;
         let connector = match &self.tls {
             _ if !is_tls => &self.plain,
             Ok(connector) => connector,
@@ -105,7 +105,7 @@ impl PeerQuery {
         };
 
         let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
-        let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
+        let host = url.authority();
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let request = http::Request::builder().method(method).uri(path).header("host", host);
         let body = http_stack::base::full(body.unwrap_or_default());

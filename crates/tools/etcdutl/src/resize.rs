@@ -219,8 +219,7 @@ fn collect(
 
 /// Returns whether the host of a URL is known not to exist.
 fn is_absent(url: &str) -> bool {
-    url.parse::<PeerUrl>()
-        .is_ok_and(|url| !url.scheme.is_unix() && tls::is_unknown_host(url.host()))
+    url.parse::<PeerUrl>().is_ok_and(|url| !url.is_unix && tls::is_unknown_host(url.host()))
 }
 
 /// Asks for etcd's member list, which gives a report with the cluster ID 0. It also asks without

@@ -149,7 +149,6 @@ impl Faults {
                 }
                 Repair::Peer((from, to)) => {
                     let Some(transport) = cluster.transport(from) else { continue };
-                    transport.add_peer(MemberId(to), &[url(to, PORT)]).unwrap();
                     transport.update_peer(MemberId(to), &[url(to, PORT)]).unwrap();
                     ("peer restored", (from, to))
                 }

@@ -142,7 +142,7 @@ impl Dial for Member {
     fn dial<'a>(&'a self, url: &'a PeerUrl) -> Dialing<'a> {
         Box::pin(async move {
             let ip: IpAddr = url.host().parse().map_err(io::Error::other)?;
-            let stream = timeout(DIAL_TIMEOUT, TcpStream::connect((ip, url.port()))).await??;
+            let stream = timeout(DIAL_TIMEOUT, TcpStream::connect((ip, url.port()?))).await??;
             Ok(Box::new(Socket::new(&self.world, (member_at(ip), self.id), stream)) as BoxIo)
         })
     }

@@ -83,10 +83,8 @@ impl Connections {
         let Some(transport) = self.transport() else { return };
         let mut former = transport.peer_ids();
         for member in members.filter(|member| member.id != own) {
-            match former.extract_if(.., |id| *id == member.id).next() {
-                Some(id) => self.update(id, &member.peer_urls),
-                None => self.add(member.id, &member.peer_urls),
-            }
+            former.retain(|id| *id != member.id);
+            self.update(member.id, &member.peer_urls);
         }
         former.into_iter().for_each(|id| transport.remove_peer(id));
         // A member may have come and gone without ever being a peer of this one.

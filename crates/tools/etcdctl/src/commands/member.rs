@@ -150,35 +150,10 @@ fn id(invocation: &Invocation) -> Result<u64, Failure> {
     })
 }
 
-/// Parses `--peer-urls`. Each URL must be `http(s)://host:port` without a path, or a Unix
-/// socket.
+/// Validates `--peer-urls`, and returns them as they were typed.
 fn parse_peer_urls(list: &str) -> Result<Vec<String>, Failure> {
-    let urls: Vec<_> = list.split(',').map(str::to_owned).collect();
-    urls.iter().try_for_each(|url| check_peer_url(url.trim()))?;
-    Ok(urls)
-}
-
-fn check_peer_url(url: &str) -> Result<(), Failure> {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    match scheme.to_lowercase().as_str() {
-        "http" | "https" => {}
-        "unix" | "unixs" => return Ok(()),
-        _ => {
-            let text = format!("URL scheme must be http, https, unix, or unixs: {url}");
-            return Err(Failure::error(text));
-        }
-    }
-    let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-    let has_port =
-        host.rsplit_once(':').is_some_and(|(host, _)| host.ends_with(']') == host.contains(':'));
-    if !has_port {
-        let text = format!("URL address does not have the form \"host:port\": {url}");
-        return Err(Failure::error(text));
-    }
-    if path.starts_with('/') {
-        return Err(Failure::error(format!("URL must not contain a path: {url}")));
-    }
-    Ok(())
+    go_text::url::parse_addresses(list.split(',')).map_err(Failure::error)?;
+    Ok(list.split(',').map(str::to_owned).collect())
 }
 
 #[cfg(test)]
@@ -193,7 +168,7 @@ mod tests {
             ("a:1", "URL scheme must be http, https, unix, or unixs: a:1"),
             ("ftp://a:1", "URL scheme must be http, https, unix, or unixs: ftp://a:1"),
             ("http://a", "URL address does not have the form \"host:port\": http://a"),
-            ("http://::1:2", "URL address does not have the form \"host:port\": http://::1:2"),
+            ("http://a:x", "parse \"http://a:x\": invalid port \":x\" after host"),
             ("http://a:1/", "URL must not contain a path: http://a:1/"),
         ] {
             assert_eq!(parse_peer_urls(bad).unwrap_err(), Failure::error(message));

@@ -131,9 +131,7 @@ fn to_http(
     url: &PeerUrl,
     request: PeerRequest<'_>,
 ) -> Result<Request<http_stack::base::Body>, PeerError> {
-    // A Unix socket has no host.
-    let host = if url.scheme.is_unix() { "localhost" } else { url.authority() };
-    let host = HeaderValue::from_str(host).map_err(http::Error::from)?;
+    let host = HeaderValue::from_str(url.authority()).map_err(http::Error::from)?;
     let mut message = Request::builder()
         .method(request.method)
         .uri(request.path)
