@@ -92,11 +92,16 @@ fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() ->
     })
 }
 
-/// Recovers the first member, lets the others continue without it, and starts it. Returns its
-/// advice.
-async fn abandon_a_recovery(cluster: &mut Cluster, key: &str) -> Result<String> {
+/// Recovers the first member, which serves a read if it `is_elected`. Then lets the others continue
+/// without it, and starts it. Returns its advice.
+async fn abandon_a_recovery(cluster: &mut Cluster, key: &str, is_elected: bool) -> Result<String> {
     (0..3).for_each(|slot| cluster.member(slot).kill());
     expect(etcdutl(cluster, "recover --yes", &[0], "")?, true, &["Recovered"])?;
+    if is_elected {
+        cluster.restart(0).await?;
+        ensure!(cluster.get_patiently(0, key).await?.is_none());
+        cluster.member(0).kill();
+    }
     cluster.start_members(&[1, 2]).await?;
     spread(cluster, key, "committed").await?;
 
@@ -113,7 +118,7 @@ async fn abandon_a_recovery(cluster: &mut Cluster, key: &str) -> Result<String> 
 #[test]
 fn the_survivor_of_an_abandoned_recovery_waits_until_it_is_dropped_or_insisted_on() -> Result<()> {
     Cluster::with(members(3)?, async |cluster| {
-        let advice = abandon_a_recovery(cluster, "first").await?;
+        let advice = abandon_a_recovery(cluster, "first", false).await?;
         ensure!(advice.contains("(etcdctl member remove), add it again"), "{advice}");
         cluster.member(0).kill();
         patiently(async || cluster.remove(0).await).await?;
@@ -123,7 +128,7 @@ fn the_survivor_of_an_abandoned_recovery_waits_until_it_is_dropped_or_insisted_o
         has(cluster, 0, "first", "committed").await?;
         cluster.promote(0, READY_LIMIT).await?;
 
-        let advice = abandon_a_recovery(cluster, "second").await?;
+        let advice = abandon_a_recovery(cluster, "second", true).await?;
         let revision = cluster.put_patiently(1, "while", "it waits").await?;
         cluster.member(0).kill();
         Shell::new()?.run(&command(&advice, "--overrule")?, "yes").await?.success()?;

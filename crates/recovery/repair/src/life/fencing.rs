@@ -52,10 +52,12 @@ fn is_newly_restored(own: &MemberReport) -> bool {
     is_unused && own.revision > 1 && own.voters().count() > 1
 }
 
-/// Returns whether `winner` stops the member only with a quorum. It may be a leftover, has never
-/// served, or would otherwise leave nobody serving.
+/// Returns whether `winner` stops the member only with a quorum. It may be a leftover, is stopped
+/// and has no writes, or would otherwise leave nobody serving.
 fn needs_quorum(winner: &MemberReport, own: &MemberReport, view: Option<&View>) -> bool {
-    let is_unused = winner.unused_recovery().is_some() && !is_on(Mutant::UnusedReportFences);
+    let is_unwritten = !winner.is_running() && winner.is_at_start_revision();
+    let is_unused =
+        (winner.unused_recovery().is_some() || is_unwritten) && !is_on(Mutant::UnusedReportFences);
     may_be_leftover(winner, own) || is_unused || view.is_some_and(View::is_in_quorum)
 }
 

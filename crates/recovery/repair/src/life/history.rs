@@ -22,14 +22,16 @@ use crate::{
 /// ask loses no time.
 ///
 /// `members` is the membership at the end of its Raft log. `own` needs only its IDs, its
-/// recoveries, its last entry and whether it is replaying.
+/// recoveries, its last entry and whether it is replaying. `is_unwritten` is the result of
+/// [`outdated::is_unwritten`].
 pub async fn check_before_raft(
     host: &impl Starting,
     own: MemberReport,
     members: &Membership,
+    is_unwritten: bool,
 ) -> Result<(), Stop> {
     let flags = host.flags();
-    let inquiry = Inquiry::new(flags, own, members);
+    let inquiry = Inquiry::new(flags, own, members, is_unwritten);
     if flags.is_forced || inquiry.original_urls.is_empty() && !inquiry.asks_witnesses {
         return Ok(());
     }
@@ -69,6 +71,7 @@ pub async fn check_before_raft(
 struct Inquiry<'a> {
     own: MemberReport,
     members: &'a Membership,
+    is_unwritten: bool,
     /// Its peer URLs in the membership, if it has peers and advertises another address.
     original_urls: Vec<String>,
     /// Whether it is a sole voter that may know of other members.
@@ -76,7 +79,12 @@ struct Inquiry<'a> {
 }
 
 impl<'a> Inquiry<'a> {
-    fn new(flags: &Flags, own: MemberReport, members: &'a Membership) -> Inquiry<'a> {
+    fn new(
+        flags: &Flags,
+        own: MemberReport,
+        members: &'a Membership,
+        is_unwritten: bool,
+    ) -> Inquiry<'a> {
         let removed = members.removed().collect();
         let own = MemberReport { activity: Activity::Stopped, removed, ..own };
         let has_peers = members.members().count() > 1;
@@ -89,7 +97,7 @@ impl<'a> Inquiry<'a> {
         let is_replaying = own.is_replaying && !is_on(Mutant::ReplayTakenForCopy);
         let asks_witnesses =
             knows_others && outdated::is_sole_voter(members, own.member) && !is_replaying;
-        Inquiry { own, members, original_urls, asks_witnesses }
+        Inquiry { own, members, is_unwritten, original_urls, asks_witnesses }
     }
 
     /// Returns evidence that keeps the member from starting now.
@@ -117,9 +125,8 @@ impl<'a> Inquiry<'a> {
         // A quorum query can take three election timeouts, so it needs a reason.
         let mut others = reports(host, &urls, Query::Plain).await;
         let wins = |it: &MemberReport| own.unused_recovery().is_some() && yields_to(own, it);
-        let may_object = |it: &MemberReport| {
-            wins(it) || outdated::has_done_without(it, own) || outdated::runs_origin(it, own)
-        };
+        let may_object =
+            |it: &MemberReport| wins(it) || outdated::may_hold(it, own, self.is_unwritten);
         if outdated::of_old_copy(&copy, &others).is_none() && !others.iter().any(may_object) {
             return Ok(None);
         }
@@ -131,7 +138,7 @@ impl<'a> Inquiry<'a> {
 
         // A learner would run on without it, and nothing could fence that learner.
         let is_alone = members.members().count() == 1;
-        let leftover = outdated::of_leftover(own, &others).filter(|_| is_alone);
+        let leftover = outdated::of_leftover(own, self.is_unwritten, &others).filter(|_| is_alone);
         Ok(leftover.or(outdated::of_old_copy(&copy, &others)))
     }
 }

@@ -160,6 +160,11 @@ impl MemberReport {
         self.recoveries.last().filter(|it| !self.is_running() && last == it.point.index.next())
     }
 
+    /// Returns whether its revision is still the one at which its recovered cluster started.
+    pub(crate) fn is_at_start_revision(&self) -> bool {
+        self.recoveries.last().is_some_and(|it| it.start_revision == Some(self.revision))
+    }
+
     /// Returns whether its cluster has replaced `cluster`, by one recovery or several.
     pub fn supersedes(&self, cluster: ClusterId) -> bool {
         self.cluster != cluster && self.removed.contains(&MemberId(cluster.0))

@@ -6,15 +6,17 @@
 //! the witness's cluster takes it for its own member, and several voters never do.
 
 use api::{
+    etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Entry, EntryType},
 };
 use membership::Membership;
 use mutants::{Mutant, is_on};
+use prost::Message;
 
 use crate::{
     reports::{Activity, Fault, MemberReport, Peer},
-    rules::fence::may_be_leftover,
+    rules::fence::{fork, may_be_leftover},
 };
 
 /// The marker of an outdated member, relative to its data dir.
@@ -187,22 +189,52 @@ pub(crate) fn of_duplicate(
     Some(Evidence::new(Kind::Duplicate, original, witness, text))
 }
 
-/// Returns whether a cluster of several voters has done without the recovery of the sole voter
-/// `own`, which would fence it.
-pub(crate) fn has_done_without(other: &MemberReport, own: &MemberReport) -> bool {
-    // What counts is whom it would fence once it has started.
-    let started = MemberReport { activity: Activity::Running, ..own.clone() };
-    other.voters().count() > 1 && may_be_leftover(&started, other)
+/// Returns whether `own` is a survivor whose keys no client has changed since its recovery.
+/// `entries` are the end of its Raft log, and include all that `own.revision` does not reflect.
+///
+/// The revision counts only if the log does not reach back to the recovery, because it also rises
+/// when a lease expires.
+pub fn is_unwritten(own: &MemberReport, entries: &[Entry]) -> bool {
+    let Some(recovery) = own.recoveries.last() else { return false };
+    let snapshot = recovery.point.index.next();
+    let has_whole_log = own.unused_recovery().is_some()
+        || entries.first().is_some_and(|first| RaftIndex(first.index) == snapshot.next());
+    (has_whole_log || own.is_at_start_revision()) && !entries.iter().any(may_change_keys)
 }
 
-/// Returns whether `other` runs the cluster that `own` was recovered from, while `own` has never
-/// served.
+fn may_change_keys(entry: &Entry) -> bool {
+    entry.r#type == EntryType::EntryNormal as i32
+        && InternalRaftRequest::decode(entry.data.clone())
+            .is_ok_and(|it| it.put.is_some() || it.delete_range.is_some() || it.txn.is_some())
+}
+
+/// Returns whether the cluster of `other` has done without the recovery of the sole voter `own`,
+/// which would fence it.
+fn has_done_without(other: &MemberReport, own: &MemberReport) -> bool {
+    // What counts is whom it would fence once it has started.
+    let started = MemberReport { activity: Activity::Running, ..own.clone() };
+    may_be_leftover(&started, other)
+}
+
+/// Returns whether `other` runs a twin that has parted from `own` at its last recovery.
+fn runs_later_twin(other: &MemberReport, own: &MemberReport) -> bool {
+    let parting = fork(&own.recoveries, &other.recoveries).map(|(ours, _)| ours);
+    parting == own.recoveries.last() && has_done_without(other, own)
+}
+
+/// Returns whether a quorum in the cluster of `other` would show that `own` is a leftover.
+pub(crate) fn may_hold(other: &MemberReport, own: &MemberReport, is_unwritten: bool) -> bool {
+    other.voters().count() > 1 && has_done_without(other, own)
+        || is_unwritten && (runs_origin(other, own) || runs_later_twin(other, own))
+}
+
+/// Returns whether `other` runs the cluster that `own` was recovered from.
 ///
 /// No recovery is carried out beside a quorum of that cluster, even with `--force`, so a quorum has
 /// returned since. The exception is one of members that were started without their data, and so
 /// have never seen the survivor start. As in the plan, their keys count unless it was forced.
-pub(crate) fn runs_origin(other: &MemberReport, own: &MemberReport) -> bool {
-    let Some(recovery) = own.unused_recovery() else { return false };
+fn runs_origin(other: &MemberReport, own: &MemberReport) -> bool {
+    let Some(recovery) = own.recoveries.last() else { return false };
     let is_refounded = recovery.had_published
         && !other.client_urls.contains_key(&recovery.survivor)
         && !other.removed.contains(&recovery.survivor);
@@ -213,17 +245,20 @@ pub(crate) fn runs_origin(other: &MemberReport, own: &MemberReport) -> bool {
 
 /// Returns the best evidence that a sole voter that has not started Raft is a leftover.
 ///
-/// A witness that [`has_done_without`] it counts even without a quorum, because the start would
-/// fence it for good. One that [`runs_origin`] needs a quorum, because every recovery leaves such
-/// members behind.
-pub(crate) fn of_leftover(own: &MemberReport, others: &[MemberReport]) -> Option<Evidence> {
+/// A cluster of several voters that [`has_done_without`] it counts even without a quorum, because
+/// the start would fence it for good. One that counts only because `own` [`is_unwritten`] needs a
+/// quorum, because every recovery leaves members of its origin behind.
+pub(crate) fn of_leftover(
+    own: &MemberReport,
+    is_unwritten: bool,
+    others: &[MemberReport],
+) -> Option<Evidence> {
     // A cluster with a fenced member has already begun to give way.
     let is_fenced =
         |id| others.iter().any(|it| it.cluster == id && it.activity == Activity::Fenced);
     let counts = |it: &&MemberReport| it.has_quorum() || it.is_running() && !is_fenced(it.cluster);
-    let is_witness = |it: &&MemberReport| {
-        counts(it) && has_done_without(it, own) || it.has_quorum() && runs_origin(it, own)
-    };
+    let is_witness =
+        |it: &&MemberReport| counts(it) && may_hold(it, own, is_unwritten && it.has_quorum());
     let other = others.iter().filter(is_witness).min_by_key(|it| !it.has_quorum())?;
 
     let witness = other.own().map_or_else(|| other.member.to_string(), Peer::label);

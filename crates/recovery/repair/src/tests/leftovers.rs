@@ -1,6 +1,11 @@
 //! Tests of recoveries that a serving cluster has done without.
 
-use api::ids::{ClusterId, MemberId, RaftIndex};
+use api::{
+    etcdserverpb::{InternalRaftRequest, LeaseRevokeRequest, PutRequest},
+    ids::{ClusterId, MemberId, RaftIndex},
+    raftpb::Entry,
+};
+use prost::Message;
 
 use super::{forming::seen, peer};
 use crate::{
@@ -8,7 +13,7 @@ use crate::{
     rules::{
         fence::{Fence, may_be_leftover, refreshed, yields_to},
         founding::{Start, review, start_empty},
-        outdated::of_leftover,
+        outdated::{is_unwritten, of_leftover},
         survey::Review,
     },
 };
@@ -58,18 +63,57 @@ fn old_member(started: &[u64], revision: i64) -> MemberReport {
 }
 
 #[test]
-fn only_a_survivor_that_has_never_served_waits_and_only_for_a_quorum_of_its_old_cluster() {
-    let waits = |entries, other| of_leftover(&survivor(entries), &[other]).is_some();
+fn only_a_survivor_without_writes_waits_and_only_for_a_quorum_of_its_old_cluster() {
+    let waits = |is_unwritten, other| of_leftover(&survivor(2), is_unwritten, &[other]).is_some();
     let old = old_member(&[1, 2, 3], 1);
-    assert!(waits(0, old.clone()));
-    assert!(!waits(1, old.clone()));
-    assert!(!waits(0, MemberReport { activity: Activity::Running, ..old.clone() }));
-    assert!(!waits(0, MemberReport { cluster: ClusterId(8), ..old }));
+    assert!(waits(true, old.clone()));
+    assert!(!waits(false, old.clone()));
+    assert!(!waits(true, MemberReport { activity: Activity::Running, ..old.clone() }));
+    assert!(!waits(true, MemberReport { cluster: ClusterId(8), ..old }));
+}
+
+#[test]
+fn elections_and_expired_leases_are_no_writes() {
+    let entry = |index, request: InternalRaftRequest| Entry {
+        index,
+        data: request.encode_to_vec().into(),
+        ..Entry::default()
+    };
+    let election = entry(2, InternalRaftRequest::default());
+    let lease_revoke = Some(LeaseRevokeRequest { id: 1 });
+    let expiry = entry(3, InternalRaftRequest { lease_revoke, ..Default::default() });
+    let put =
+        entry(3, InternalRaftRequest { put: Some(PutRequest::default()), ..Default::default() });
+    let at = |revision| {
+        let mut own = MemberReport { revision, ..survivor(2) };
+        own.recoveries[0].start_revision = Some(7);
+        own
+    };
+
+    assert!(is_unwritten(&survivor(0), &[]));
+    assert!(is_unwritten(&at(8), &[election.clone(), expiry.clone()]));
+    assert!(!is_unwritten(&at(7), &[election, put]), "the backend lacks the write");
+    // A snapshot has replaced the first entries.
+    assert!(is_unwritten(&at(7), &[]));
+    assert!(!is_unwritten(&at(8), &[expiry]));
+}
+
+#[test]
+fn a_survivor_without_writes_waits_beside_a_later_twin_of_one_voter() {
+    let later = [serving(recovered(30, 2, &[2]))];
+    let mut own = survivor(2);
+    assert!(of_leftover(&own, true, &later).is_some());
+    assert!(of_leftover(&own, false, &later).is_none());
+
+    let again = Recovery { from: own.cluster, to: ClusterId(40), ..own.recoveries[0].clone() };
+    own.cluster = again.to;
+    own.recoveries.push(again);
+    assert!(of_leftover(&own, true, &later).is_none(), "the cluster before it may have writes");
 }
 
 #[test]
 fn members_that_were_started_empty_hold_a_survivor_only_with_keys_that_it_was_not_forced_against() {
-    let waits = |own: &MemberReport, other| of_leftover(own, &[other]).is_some();
+    let waits = |own: &MemberReport, other| of_leftover(own, true, &[other]).is_some();
     let unforced = survivor(0);
     let mut forced = survivor(0);
     forced.recoveries[0].overruled.push(ClusterId(9));
@@ -85,11 +129,11 @@ fn a_cluster_that_has_removed_the_survivor_holds_it_until_a_later_recovery_overr
     let old = MemberReport { removed: vec![MemberId(1)], ..old_member(&[2, 3], 2) };
     let mut own = survivor(1);
     own.recoveries[0].overruled.push(ClusterId(9));
-    assert!(of_leftover(&own, std::slice::from_ref(&old)).is_some());
+    assert!(of_leftover(&own, false, std::slice::from_ref(&old)).is_some());
 
     let from = own.cluster;
     own.recoveries.push(Recovery { from, to: ClusterId(40), ..own.recoveries[0].clone() });
-    assert!(of_leftover(&own, &[old]).is_none());
+    assert!(of_leftover(&own, false, &[old]).is_none());
 }
 
 #[test]
@@ -132,7 +176,8 @@ fn only_a_twin_or_a_recovery_from_a_removed_member_may_be_a_leftover() {
 
 #[test]
 fn a_starting_survivor_gives_way_to_a_larger_twin_and_waits_while_that_lacks_a_quorum() {
-    let judge = |other| of_leftover(&recovered(20, 1, &[1]), &[other]).map(|it| it.has_quorum);
+    let judge =
+        |other| of_leftover(&recovered(20, 1, &[1]), false, &[other]).map(|it| it.has_quorum);
     assert_eq!(judge(serving(recovered(30, 2, &[2, 3]))), Some(true));
     assert_eq!(judge(recovered(30, 2, &[2, 3])), Some(false));
     assert_eq!(

@@ -109,11 +109,20 @@ pub(crate) async fn before_raft(
     let recoveries =
         parts.backend.read().and_then(|tx| repair::readers::record::load(&*tx, cluster));
     let recoveries = recoveries.unwrap_or_default();
-    let own =
-        MemberReport { cluster, member, last, is_replaying, recoveries, ..MemberReport::default() };
+    let revision = parts.machine.shared().store.revision();
+    let own = MemberReport {
+        cluster,
+        member,
+        last,
+        revision,
+        is_replaying,
+        recoveries,
+        ..MemberReport::default()
+    };
+    let is_unwritten = outdated::is_unwritten(&own, &log.entries);
 
     let driver = Driver::stopped(settings, client);
-    let check = Box::pin(life::check_before_raft(&driver, own, &members));
+    let check = Box::pin(life::check_before_raft(&driver, own, &members, is_unwritten));
     if let Err(stop) = driver.respond_during(check, sockets).await {
         driver.stop(stop);
     }

@@ -82,6 +82,8 @@ struct Aftermath {
     acknowledged: BTreeSet<Bytes>,
     /// The round in which each cluster last committed an entry.
     last_commit: BTreeMap<u64, u64>,
+    /// The clusters that have committed a put.
+    written: BTreeSet<u64>,
     /// The members, with their clusters, that have had data.
     had_data: BTreeSet<(u64, u64)>,
     /// The pairs of running hosts of different clusters that reach each other.
@@ -170,6 +172,7 @@ impl World {
             acknowledged: committed.iter().cloned().collect(),
             logs: BTreeMap::from([(CLUSTER.0, committed)]),
             last_commit: BTreeMap::new(),
+            written: BTreeSet::new(),
             had_data: BTreeSet::new(),
             contacts: BTreeMap::new(),
             requests: 1 << 62,
@@ -352,6 +355,7 @@ impl Aftermath {
             Some(known) if *known == payload(&entry) => {}
             None if log.len() as u64 + 1 == entry.index => {
                 log.push(payload(&entry));
+                self.written.extend(super::recovery::is_put(&entry).then_some(cluster));
                 self.acknowledged.insert(entry.data);
                 self.last_commit.insert(cluster, self.round);
             }

@@ -284,11 +284,11 @@ impl Driver {
         if let Err(reason) = life::start(self).await {
             return End::Exit(Some(reason));
         }
-        let (own, members, founder) = match self.open().await {
+        let (own, members, is_unwritten, founder) = match self.open().await {
             Ok(opened) => opened,
             Err(reason) => return End::Exit(reason),
         };
-        if let Err(stop) = life::check_before_raft(self, own, &members).await {
+        if let Err(stop) = life::check_before_raft(self, own, &members, is_unwritten).await {
             return End::Restart(stop);
         }
 

@@ -81,6 +81,8 @@ struct Host {
     /// The round from which its supervisor keeps a process running.
     starts: Option<u64>,
     is_cut_off: bool,
+    /// Whether its client sends no writes.
+    is_idle: bool,
     /// What the operator has done that may stop its member.
     cause: Option<Cause>,
     /// The round in which each host last called its process without being its peer.
@@ -174,7 +176,8 @@ impl Fleet {
             if self.rng.random_bool(0.1) {
                 self.drive(at, Live::flush_store)?;
             }
-            if self.hosts[at].serves() && (self.round + at as u64).is_multiple_of(WRITE_ROUNDS) {
+            let has_client = self.hosts[at].serves() && !self.hosts[at].is_idle;
+            if has_client && (self.round + at as u64).is_multiple_of(WRITE_ROUNDS) {
                 self.write(at)?;
             }
             driver::act(self, at)?;

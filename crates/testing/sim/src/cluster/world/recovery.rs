@@ -295,3 +295,8 @@ fn commit_an_entry(live: &mut Live) -> Result<(), Failure> {
     }
     Err(failed("the new cluster commits nothing"))
 }
+
+/// Returns whether an entry is a client's put.
+pub(super) fn is_put(entry: &Entry) -> bool {
+    InternalRaftRequest::decode(entry.data.clone()).is_ok_and(|request| request.put.is_some())
+}

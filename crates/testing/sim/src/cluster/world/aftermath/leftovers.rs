@@ -84,7 +84,7 @@ impl Aftermath {
         tally::ran(Check::Recovery);
         let own = self.server(at).ids().0;
         let is_origin = self.orders.get(&own).is_some_and(|order| order.cluster.0 == cluster);
-        let is_abandoned = is_origin && !self.last_commit.contains_key(&own);
+        let is_abandoned = is_origin && !self.written.contains(&own);
         let had_quorum =
             self.last_quorum.get(&cluster).is_some_and(|it| it + RESPONSE_ROUNDS >= self.round);
         if !(had_quorum && (is_abandoned || self.has_done_without(cluster, own))) {

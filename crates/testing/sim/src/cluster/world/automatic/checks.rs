@@ -20,7 +20,7 @@ use crate::{
     allowance::Allowance,
     cluster::{
         member::Live,
-        world::{driver::Site, server::Volume},
+        world::{driver::Site, recovery::is_put, server::Volume},
     },
     tally,
     verdict::{Check, Failure, fail},
@@ -38,6 +38,8 @@ pub(super) struct Cluster {
     pub(super) recoveries: Vec<(u64, u64)>,
     /// The round in which it last committed an entry.
     pub(super) last_commit: u64,
+    /// Whether it has committed a put.
+    pub(super) is_written: bool,
     /// The round in which it last had a quorum.
     pub(super) last_quorum: u64,
     log: BTreeMap<u64, Entry>,
@@ -151,6 +153,7 @@ impl Installation {
                 cluster.most_voters = cluster.most_voters.max(voters.len());
                 cluster.voters = voters;
                 cluster.last_commit = round;
+                cluster.is_written |= is_put(entry);
                 self.report.entries += 1;
             }
         }

@@ -128,8 +128,8 @@ impl Installation {
     }
 
     /// Only an old copy stops as outdated, or a lone survivor that has not started Raft and whose
-    /// relatives have continued without it. If it has never served, a quorum of its old cluster is
-    /// enough.
+    /// relatives have continued without it. If nobody has written to it, a quorum of its old
+    /// cluster is enough.
     pub(super) fn check_outdated(&self, pod: usize) -> Result<(), Failure> {
         let server = &self.pods[pod].server;
         let id = self.pods[pod].ids().0;
@@ -137,11 +137,12 @@ impl Installation {
         let has_continued = |(other_id, other): (&u64, &Cluster)| {
             let mut dropped = own.recoveries.iter().filter(|it| !other.recoveries.contains(it));
             let is_later = dropped.any(|(_, round)| *round <= other.last_commit);
-            *other_id != id && other.root == own.root && other.most_voters > 1 && is_later
+            let counts = other.most_voters > 1 || !own.is_written;
+            *other_id != id && other.root == own.root && counts && is_later
         };
         let origin = own.recoveries.iter().nth_back(1).map_or(own.root, |(id, _)| *id);
         let has_resumed = |(_, round): &(u64, u64)| *round <= self.clusters[&origin].last_quorum;
-        let is_abandoned = own.last_commit == 0 && own.recoveries.last().is_some_and(has_resumed);
+        let is_abandoned = !own.is_written && own.recoveries.last().is_some_and(has_resumed);
         let is_leftover = server.live().is_none()
             && own.voters.len() <= 1
             && (is_abandoned || self.clusters.iter().any(has_continued));

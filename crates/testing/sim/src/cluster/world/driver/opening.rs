@@ -27,9 +27,10 @@ use crate::{
     verdict::{Check, Failure, fail},
 };
 
-/// A member's report, the membership at the end of its Raft log and whether it is an empty founder,
-/// or how its process exits.
-type Opened = Result<(MemberReport, Membership, Option<Founder>), Option<ExitReason<ActionError>>>;
+/// A member's report, the membership at the end of its Raft log, whether it is a survivor without
+/// writes and whether it is an empty founder, or how its process exits.
+type Opened =
+    Result<(MemberReport, Membership, bool, Option<Founder>), Option<ExitReason<ActionError>>>;
 
 fn open(site: &mut dyn Site, at: usize, is_forced: bool) -> Result<Opened, Failure> {
     let settings = site.identity(at);
@@ -62,10 +63,11 @@ fn open(site: &mut dyn Site, at: usize, is_forced: bool) -> Result<Opened, Failu
     let entries: Vec<Entry> = log.entries(applied).collect::<Result<_, _>>().map_err(failed)?;
     let members = outdated::at_end_of_log(&live.shared().membership(), applied, &entries);
     let own = live.report();
+    let is_unwritten = outdated::is_unwritten(&own, &entries);
     let founder = Founder::of(own.member, &live.shared(), log.first, own.commit);
     server.process.opened = Some(Box::new(live));
     server.process.is_opening = true;
-    Ok(Ok((own, members, founder)))
+    Ok(Ok((own, members, is_unwritten, founder)))
 }
 
 /// Applies `--force-new-cluster` to the disk of a member that has just been opened.

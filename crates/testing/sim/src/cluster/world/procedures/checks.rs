@@ -37,7 +37,7 @@ pub(super) enum Cause {
     Forced,
     /// A peer has recovered its cluster.
     Recovered,
-    /// It is the survivor of a recovery that has never served, while its old cluster does.
+    /// It is the survivor of a recovery that nobody has written to, while its old cluster serves.
     Abandoned,
     Corrupted,
     /// It is empty among peers that were restored with data, or was restored from other data.

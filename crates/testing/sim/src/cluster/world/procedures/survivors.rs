@@ -36,6 +36,9 @@ impl Fleet {
         self.found(&ALL)?;
         let (cluster, member) = self.server(SURVIVOR).ids();
         self.recover_stopped(Vec::new(), PlanOptions::default())?;
+        if self.rng.random() {
+            self.elect_survivor()?;
+        }
         self.await_writes(Check::ProcedureEnds, &OTHERS)?;
 
         // A corrupt survivor shows its whole report while it asks to be healed.
@@ -60,6 +63,21 @@ impl Fleet {
         } else {
             self.insist(ClusterId(cluster), MemberId(member))
         }
+    }
+
+    /// Lets the survivor serve out of reach of the others and of all clients, and stops it.
+    fn elect_survivor(&mut self) -> Result<(), Failure> {
+        self.hosts[SURVIVOR].is_cut_off = true;
+        self.hosts[SURVIVOR].is_idle = true;
+        self.start(SURVIVOR, &ALL);
+        self.wait_until(Check::ProcedureEnds, "the survivor serves", |fleet| {
+            fleet.hosts[SURVIVOR].serves()
+        })?;
+
+        self.stop(SURVIVOR);
+        self.hosts[SURVIVOR].is_cut_off = false;
+        self.hosts[SURVIVOR].is_idle = false;
+        Ok(())
     }
 
     /// Cuts the survivor off, or restarts the others. It must keep waiting, and they must serve.
