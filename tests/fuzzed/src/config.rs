@@ -5,7 +5,8 @@
 
 use std::{ffi::OsString, io::Write};
 
-use config::{GoDuration, Url, UrlsMap, parse, parse_urls};
+use config::{GoDuration, Url, UrlsMap, parse};
+use go_text::url::parse_addresses;
 
 pub fn run(input: &[u8]) {
     let Some((&how, rest)) = input.split_first() else { return };
@@ -52,10 +53,10 @@ fn file(text: &str) {
 
 fn urls(text: &str) {
     let _ = Url::parse(text);
-    if let Ok(urls) = parse_urls(text.lines()) {
+    if let Ok(urls) = parse_addresses(text.lines()) {
         let shown: Vec<String> = urls.iter().map(ToString::to_string).collect();
         let again =
-            parse_urls(shown.iter().map(String::as_str)).expect("what is shown can be read");
+            parse_addresses(shown.iter().map(String::as_str)).expect("what is shown can be read");
         let twice: Vec<String> = again.iter().map(ToString::to_string).collect();
         assert_eq!(shown, twice);
     }
