@@ -1,7 +1,12 @@
 //! Listings, which are complete or fail. Foreign objects whose names this crate could not have
 //! written are left out. `requests/page.rs` checks the pages that a server sends.
 
-use std::{collections::HashSet, fs, io, path::Path as File, time::UNIX_EPOCH};
+use std::{
+    collections::HashSet,
+    fs, io,
+    path::Path as File,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use futures_util::TryStreamExt as _;
 use object_store::{
@@ -17,6 +22,9 @@ use crate::{
     progress::Progress,
 };
 
+/// How many times `timeout=` a server may take for one page. In a versioned bucket, it passes over
+/// any number of deleted names before it responds.
+const PAGE_TIMEOUTS: u32 = 10;
 const REPEATED: &str = "the listing is incomplete, because the server repeats a name";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +79,7 @@ impl Bucket {
             };
             listing.try_filter_map(object).try_collect().await
         };
-        let mut found: Vec<Object> = within(&attempt, self.limit(0), listing).await?;
+        let mut found: Vec<Object> = within(&attempt, self.page_limit(), listing).await?;
 
         // Providers list whole directories, and only some can start at an offset.
         found.retain(|object| object.name.starts_with(prefix) && *object.name > *after);
@@ -94,9 +102,13 @@ impl Bucket {
                 self.objects().list_with_delimiter(Some(&path)).await?.common_prefixes;
             Ok(directories.iter().filter_map(Path::filename).map(str::to_owned).collect())
         };
-        let mut names: Vec<String> = within(&attempt, self.limit(0), listing).await?;
+        let mut names: Vec<String> = within(&attempt, self.page_limit(), listing).await?;
         names.sort_unstable();
         Ok(names)
+    }
+
+    fn page_limit(&self) -> Duration {
+        self.limit(0) * if self.is_directory() { 1 } else { PAGE_TIMEOUTS }
     }
 }
 

@@ -120,13 +120,23 @@ async fn empty_pages_count_as_progress() {
         let delay = || {
             for number in 0..10 {
                 let empty = page(scheme, &[], &[], &number.to_string());
-                server.fail("GET", Fault::SlowText(Duration::from_secs(5), empty));
+                server.fail("GET", Fault::SlowText(Duration::from_secs(50), empty));
             }
         };
         delay();
         assert_eq!(names(&bucket.list("").await.unwrap()), ["a"]);
         delay();
         assert_eq!(bucket.directories("").await.unwrap(), ["d"]);
+    }
+}
+
+#[tokio::test]
+async fn a_page_may_take_minutes() {
+    for scheme in SCHEMES {
+        let server = Server::start().await;
+        let page = page(scheme, &["p/a"], &[], "");
+        server.fail("GET", Fault::SlowText(Duration::from_secs(200), page));
+        assert_eq!(names(&open(&server, scheme).list("").await.unwrap()), ["a"]);
     }
 }
 
