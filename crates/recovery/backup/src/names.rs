@@ -139,18 +139,18 @@ impl fmt::Display for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Object::Snapshot(timeline, full_backup) => {
-                write!(f, "{}base/{full_backup}/db", timeline.prefix())
+                write!(f, "{}{full_backup}/db", timeline.base_prefix())
             }
             Object::Info(timeline, full_backup) => {
-                write!(f, "{}base/{full_backup}/info.json", timeline.prefix())
+                write!(f, "{}{full_backup}/info.json", timeline.base_prefix())
             }
             Object::Segment(timeline, segment) => write!(f, "{}{segment}", timeline.log_prefix()),
             Object::Idle(timeline, Idle { index, time_ms }) => {
-                write!(f, "{}idle/{:016x}-{time_ms:012x}", timeline.prefix(), index.0)
+                write!(f, "{}{:016x}-{time_ms:012x}", timeline.idle_prefix(), index.0)
             }
             Object::Verification(timeline, Verification { time_ms, full_backup, is_restored }) => {
                 let kind = if *is_restored { "restored" } else { "checked" };
-                write!(f, "{}base/{full_backup}/{kind}-{time_ms:012x}", timeline.prefix())
+                write!(f, "{}{full_backup}/{kind}-{time_ms:012x}", timeline.base_prefix())
             }
         }
     }
@@ -160,6 +160,16 @@ impl Timeline {
     /// Returns the prefix of all objects of the timeline.
     pub fn prefix(&self) -> String {
         format!("{ROOT}{self}/")
+    }
+
+    /// Returns the prefix of the timeline's full backups and their verification markers.
+    pub fn base_prefix(&self) -> String {
+        format!("{ROOT}{self}/base/")
+    }
+
+    /// Returns the prefix of the timeline's idle markers.
+    pub fn idle_prefix(&self) -> String {
+        format!("{ROOT}{self}/idle/")
     }
 
     /// Returns the prefix of the timeline's segments.

@@ -72,6 +72,7 @@ use self::{
 pub use self::{
     event::{Event, LogState, Request, Response, Snapshot, Work},
     readiness::Readiness,
+    schedule::{NameRange, Scope},
     settings::Settings,
     status::{Aspect, Doing, Problem, Status},
 };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{
     compare::End,
     event::{Request, Work},
+    schedule::Scope,
     status::Aspect,
 };
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
 pub(super) enum Call {
     List {
         began_ms: u64,
-        after: String,
+        scope: Scope,
     },
     /// Reads the entry that a segment or a full backup ends with from the WAL.
     Compare {

@@ -7,6 +7,7 @@ use api::{
 use bytes::Bytes;
 use mvcc::HashKv;
 
+use super::schedule::Scope;
 use crate::{
     info::Info,
     names::{FullBackup, Segment, Timeline},
@@ -109,9 +110,8 @@ pub enum Work {
         /// Reading stops once the data has this size, but not before the first entry.
         bytes_max: usize,
     },
-    /// List all names that sort after `after`, which is empty for a complete listing:
-    /// [`Response::Listing`].
-    List { after: String },
+    /// List the names in a scope: [`Response::Listing`].
+    List { scope: Scope },
     /// Read stored segments, several at a time, and check them ([`crate::pack::merge`]):
     /// [`Response::Done`] or [`Response::Corrupt`].
     Copy {

@@ -4,7 +4,6 @@
 //! index and term with other entries. A full backup is therefore published once a listed segment
 //! reaches it, by whose name the next leader can tell the two apart.
 
-use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
 
 use super::{
@@ -101,7 +100,6 @@ impl FullBackups {
         cx.counters.full_backups += 1;
         self.is_wanted = false;
         self.listed_by_ms = cx.now_ms + cx.settings.late_ms;
-        cx.schedule.include(RaftIndex(0));
         cx.list_now();
     }
 }

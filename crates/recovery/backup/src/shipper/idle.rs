@@ -86,6 +86,7 @@ impl IdleMarkers {
     pub(super) fn uploaded(&mut self, cx: &mut Context, marker: Object) {
         let timeline = marker.timeline();
         let previous = self.stored.replace(marker);
+        cx.schedule.has_idled = true;
         let contents = cx.listing.catalog.timelines.get(&timeline);
         let listed = contents.into_iter().flat_map(|contents| &contents.idle).take(LISTED_MAX);
         let mut older: Vec<Object> = listed.map(|idle| Object::Idle(timeline, *idle)).collect();

@@ -7,12 +7,13 @@ use std::{
 
 use api::ids::RaftIndex;
 
+use super::schedule::Scope;
 use crate::{
     catalog::{Catalog, Contents},
     names::{FullBackup, Object, Segment, Timeline},
 };
 
-/// The objects as last listed. A listing replaces the names after its starting point.
+/// The objects as last listed. A listing replaces the names in its scope.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     objects: BTreeMap<String, u64>,
@@ -23,8 +24,8 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn update(&mut self, after: &str, listed: Vec<(String, u64)>) {
-        self.objects.retain(|name, _| name.as_str() <= after);
+    pub(super) fn update(&mut self, scope: &Scope, listed: Vec<(String, u64)>) {
+        self.objects.retain(|name, _| !scope.contains(name));
         self.objects.extend(listed);
         self.catalog = self.unfiltered();
         let Listing { catalog, corrupt, .. } = self;

@@ -65,6 +65,10 @@ impl Markers {
             return true;
         }
 
+        // Only an audit is sure to show a marker that sorts before the segments.
+        if missing.iter().any(|marker| marker.to_string() < self.timeline.log_prefix()) {
+            cx.schedule.audit_at_ms = cx.now_ms;
+        }
         if self.retry_at_ms <= cx.now_ms && !cx.calls.has(Aspect::Marker) {
             self.retry_at_ms = cx.now_ms + cx.settings.list_ms;
             for marker in missing {

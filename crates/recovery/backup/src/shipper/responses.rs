@@ -1,6 +1,6 @@
 //! Passes the result of each request to the job that made it.
 
-use api::{ids::RaftIndex, raftpb::Entry};
+use api::raftpb::Entry;
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
 
@@ -29,8 +29,8 @@ impl Shipper {
 
         self.cx.errors.clear(call.aspect());
         match (call, response) {
-            (Call::List { began_ms, after }, Response::Listing(objects)) => {
-                self.listed(&after, objects, began_ms);
+            (Call::List { began_ms, scope }, Response::Listing(objects)) => {
+                self.listed(&scope, objects, began_ms);
             }
             (Call::Compare { timeline, end }, Response::Entries(entries))
                 if !entries.is_empty() =>
@@ -97,8 +97,10 @@ impl Shipper {
         let aspect = call.aspect();
         let mut pauses = self.cx.settings.pause_ms;
         match call {
-            Call::List { .. } => {
-                self.cx.schedule.include(RaftIndex(0));
+            Call::List { scope, .. } => {
+                if let Some((_, from)) = scope.tail {
+                    self.cx.schedule.include(from);
+                }
                 self.cx.list_now();
             }
             Call::Compare { .. } | Call::Begin { .. } => self.comparisons.review = None,

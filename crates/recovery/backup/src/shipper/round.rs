@@ -1,9 +1,9 @@
 //! A round of the shipper: it lists the backup, and passes the listing from one job to the next.
 //!
-//! 1. `list` requests the listing. Usually that begins at or within this cluster's timeline. An
+//! 1. `list` requests the listing. Usually that covers only what can be new (`schedule.rs`). An
 //!    *audit* lists the whole backup, as does a member that has yet to find its place in it.
-//! 2. `listed` updates the cached listing. If one that began within the timeline shows a new gap,
-//!    or no longer leads to the restore point, the round starts again as an audit.
+//! 2. `listed` updates the cached listing. If one that skipped segments shows a new gap among the
+//!    known ones, or no longer leads to the restore point, the round starts again as an audit.
 //! 3. `review` (`join.rs`) compares the listed timelines with the Raft log, and joins or begins
 //!    one. A member that writes none takes its restore point from the listing, and is done.
 //! 4. `find_missing` has the leader upload again what the listing should have shown by now.
@@ -25,8 +25,11 @@
 use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
 
-use super::{Aspect, Shipper, Work, calls::Call, compare::Review, confirm};
-use crate::{catalog::Catalog, names::FullBackup};
+use super::{Aspect, Scope, Shipper, Work, calls::Call, compare::Review, confirm};
+use crate::{
+    catalog::{Catalog, Contents},
+    names::{FullBackup, Segment},
+};
 
 /// A former leader's last upload is awaited for this many request timeouts.
 const LATE_UPLOAD_REQUESTS: u64 = 3;
@@ -57,25 +60,18 @@ impl Shipper {
         let is_placed = self.active.as_ref().map_or(!self.cx.member.writes(), |active| {
             self.cx.listing.newest_full_backup(active.timeline).is_some()
         });
-        // Newer timelines have later names, so a listing that starts at this cluster's shows them
-        // too.
         let own = self.identity.timeline.filter(|_| is_placed && !is_audit);
-        if own.is_some() && self.safeguards.failed_ms.is_some() {
-            // The marker of a successful verification is stored with its full backup.
-            self.cx.schedule.include(RaftIndex(0));
-        }
-        let after =
-            own.map(|own| self.cx.schedule.list_from(own, &self.cx.listing, &self.cx.settings));
-        let mut after = after.unwrap_or_default();
+        let mut scope = own.map_or_else(Scope::all, |own| Scope::routine(&mut self.cx, own));
 
         // A former leader may still upload the entries that show an older timeline to be this
         // cluster's. It soon gives up, and the audit finds anything later.
         if let Some(rival) = self.identity.undecided_rival(&self.cx.listing.catalog)
+            && own.is_some_and(|own| rival <= own)
             && self.cx.member.state.leads
             && self.cx.member.led_ms < LATE_UPLOAD_REQUESTS * self.cx.settings.request_ms
             && !is_on(Mutant::LateUploadUnlisted)
         {
-            after = after.min(rival.prefix());
+            scope = Scope::since(rival);
         }
 
         let limit_ms = if own.is_some() {
@@ -83,23 +79,23 @@ impl Shipper {
         } else {
             self.cx.settings.full_backup_limit_ms
         };
-        let work = Work::List { after: after.clone() };
+        let work = Work::List { scope: scope.clone() };
         self.cx.calls.ask(
-            Call::List { began_ms: self.cx.now_ms, after },
+            Call::List { began_ms: self.cx.now_ms, scope },
             work,
             self.cx.now_ms + limit_ms,
         );
         self.cx.schedule.list_at_ms = self.cx.now_ms + self.point.steadiness.follow_ms(&self.cx);
     }
 
-    pub(super) fn listed(&mut self, after: &str, objects: Vec<(String, u64)>, began_ms: u64) {
-        let gaps = |shipper: &Shipper| {
-            let own = shipper.identity.timeline.filter(|own| after > own.prefix().as_str())?;
-            Some(shipper.cx.listing.contents(own)?.ends().len())
+    pub(super) fn listed(&mut self, scope: &Scope, objects: Vec<(String, u64)>, began_ms: u64) {
+        let ends = |shipper: &Shipper| {
+            let contents = scope.tail.and_then(|(own, _)| shipper.cx.listing.contents(own));
+            contents.map(Contents::ends).unwrap_or_default()
         };
-        let before = gaps(self);
+        let before = ends(self);
         let full_backup = self.written_full_backup();
-        self.cx.listing.update(after, objects);
+        self.cx.listing.update(scope, objects);
         if self.written_full_backup() < full_backup
             && let Some(active) = &mut self.active
         {
@@ -109,21 +105,23 @@ impl Shipper {
         }
 
         let has_point = self.has_point_in(&self.cx.listing.catalog);
-        let is_partial = before.is_some();
-        if gaps(self) > before || is_partial && !has_point {
+        if let Some((_, from)) = scope.tail
+            && (!has_point || has_new_gap(&before, &ends(self), from))
+        {
             // The missing entries may have been merged into an object before the listed part.
             self.cx.schedule.audit_at_ms = self.cx.now_ms;
             self.cx.list_now();
             return;
         }
 
-        if after.is_empty() {
+        let is_complete = *scope == Scope::all();
+        if is_complete {
             self.cx.schedule.audit_at_ms = self.cx.now_ms + self.cx.settings.audit_ms;
             self.upkeep.is_audited = true;
         }
         self.safeguards.find_vanished(&mut self.cx, self.active.is_some());
         self.cx.schedule.listed_ms = Some(began_ms);
-        self.comparisons.begin(Review { began_ms, is_complete: after.is_empty() });
+        self.comparisons.begin(Review { began_ms, is_complete });
 
         // A review can be inconclusive or interrupted, so a loss does not wait for it.
         if !has_point || self.written_full_backup() < full_backup {
@@ -227,4 +225,13 @@ impl Shipper {
         let (timeline, contents) = confirmed?;
         cx.open_end(timeline, contents).map(|end| end.last)
     }
+}
+
+/// Whether a listing that began with the entry `from` has a new gap there, or among the segments
+/// that were known. The arguments are the results of [`Contents::ends`]. A later gap is an upload
+/// that the next one has overtaken.
+fn has_new_gap(before: &[Segment], after: &[Segment], from: RaftIndex) -> bool {
+    let known = before.last().map_or(from, |end| end.last).max(from.next());
+    let gaps = |ends: &[Segment]| ends.iter().rev().skip(1).filter(|end| end.last < known).count();
+    gaps(after) > gaps(before)
 }

@@ -19,8 +19,6 @@ pub struct Settings {
     pub late_ms: u64,
     /// The interval between listings of the whole prefix, which retention needs.
     pub audit_ms: u64,
-    /// Of a timeline with more segments than this, only the end is listed between audits.
-    pub listed_max: usize,
     /// The time limit of a request, long enough for a segment on a slow connection.
     pub request_ms: u64,
     /// The time limit of a full backup, a verification or an audit, in addition to the time for its
@@ -74,7 +72,6 @@ impl Default for Settings {
             follow_ms: 30_000,
             late_ms: 30_000,
             audit_ms: 3_600_000,
-            listed_max: 2_000,
             request_ms: 60_000,
             full_backup_limit_ms: 3_600_000,
             pause_ms: (500, 30_000),

@@ -10,6 +10,7 @@ mod shipping;
 mod timelines;
 mod timestamps;
 mod upkeep;
+mod versioning;
 
 use std::collections::BTreeMap;
 
@@ -41,6 +42,9 @@ struct Bench {
     term: u64,
     leads: bool,
     bucket: BTreeMap<String, Bytes>,
+    /// The deleted names, if the bucket is versioned, and the most that a listing has passed over.
+    deleted: Option<Vec<String>>,
+    passed_max: usize,
     now_ms: u64,
     /// Selects the requests that fail.
     refuses: fn(&Work) -> bool,
@@ -86,6 +90,8 @@ impl Bench {
             term: 2,
             leads: true,
             bucket: BTreeMap::new(),
+            deleted: None,
+            passed_max: 0,
             now_ms: 1000,
             refuses: |_| false,
             stalls: |_| false,
@@ -239,10 +245,14 @@ impl Bench {
                 };
                 Response::Entries(entries.take_while(enough).cloned().collect())
             }
-            Work::List { after } => {
-                let found = self.bucket.range(after..);
+            Work::List { scope } => {
+                let found = self.bucket.iter().filter(|(name, _)| scope.contains(name));
                 let found: Vec<_> = found.map(|(name, b)| (name.clone(), b.len() as u64)).collect();
-                self.traffic.lists += 1 + found.len() as u64 / 1000;
+                self.traffic.lists += (scope.ranges.len() + found.len() / 1000) as u64;
+                if let Some(deleted) = &self.deleted {
+                    let passed = deleted.iter().filter(|name| scope.contains(name)).count();
+                    self.passed_max = self.passed_max.max(passed);
+                }
                 Response::Listing(found)
             }
             Work::Copy { timeline, chain, into } => {
@@ -292,6 +302,9 @@ impl Bench {
             Work::Delete { names } => {
                 self.traffic.deletes += names.len() as u64;
                 names.iter().for_each(|name| drop(self.bucket.remove(name)));
+                if let Some(deleted) = &mut self.deleted {
+                    deleted.extend(names);
+                }
                 Response::Deleted { refused: 0 }
             }
             Work::FullBackup { timeline, clock_ahead_ms } => {

@@ -256,7 +256,6 @@ impl Upkeep {
 
     pub(super) fn verified(&mut self, cx: &mut Context, has_passed: bool) {
         self.pinned.clear();
-        cx.schedule.include(RaftIndex(0));
         cx.list_now();
         if has_passed {
             self.verify_at_ms = cx.now_ms.saturating_add(cx.settings.verify_every_ms);

@@ -379,7 +379,7 @@ impl Shipping {
             }
 
             let result = match work {
-                Work::List { after } => objects.list(&after).map(Response::Listing),
+                Work::List { scope } => objects.list(&scope).map(Response::Listing),
                 Work::Put { name, bytes } => objects.put(&name, bytes).map(Response::Stored),
                 Work::Store { name, bytes } => objects.store(&name, bytes).map(|()| Response::Done),
                 Work::Copy { timeline: history, chain, into } => {

@@ -10,9 +10,9 @@ use std::{
 };
 
 use ::backup::{
-    names::{self, Object, Segment, Timeline},
+    names::{Object, Segment, Timeline},
     pack,
-    shipper::Response,
+    shipper::{NameRange, Response, Scope},
 };
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -154,9 +154,11 @@ impl Objects {
         Ok(Response::Deleted { refused: self.wait(self.bucket.delete(names))?.locked.len() })
     }
 
-    /// Lists the names that sort after `after`.
-    pub(super) fn list(&self, after: &str) -> Result<Vec<(String, u64)>> {
-        let objects = self.wait(self.bucket.list_after(names::ROOT, after))?;
+    pub(super) fn list(&self, scope: &Scope) -> Result<Vec<(String, u64)>> {
+        let mut objects = Vec::new();
+        for NameRange { prefix, after } in &scope.ranges {
+            objects.extend(self.wait(self.bucket.list_after(prefix, after))?);
+        }
         Ok(objects.into_iter().map(|object| (object.name, object.bytes)).collect())
     }
 }

@@ -20,7 +20,7 @@ use ::backup::{
     lineage::{Fact, Marker},
     names::{Object, Timeline, Verification},
     plan::{Plan, Selection, Target},
-    shipper::Response,
+    shipper::{Response, Scope},
 };
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
@@ -200,7 +200,8 @@ impl Verifier {
 
 /// Leaves a marker, which all members report until a test restore succeeds.
 fn record_failure(objects: &Objects, timeline: Timeline) -> Result<()> {
-    let time_ms = Catalog::read(objects.list("")?).date_test_restore(timeline, unix_ms(), false);
+    let time_ms =
+        Catalog::read(objects.list(&Scope::all())?).date_test_restore(timeline, unix_ms(), false);
     let marker = Marker { timeline, fact: Fact::VerifyFailed(time_ms) };
     objects.wait(objects.bucket.put(&marker.to_string(), Bytes::new())).map(drop)
 }

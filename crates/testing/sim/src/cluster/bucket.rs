@@ -257,9 +257,11 @@ impl Bucket {
         store: &mut dyn FnMut(&mut Bucket, String, Bytes),
     ) -> Response {
         let (name, bytes) = match work {
-            Work::List { after } => {
-                let listed = |(_, object): &(&String, &Object)| object.listed_us <= now_us;
-                let found = self.objects.range(after..).filter(listed);
+            Work::List { scope } => {
+                let listed = |(name, object): &(&String, &Object)| {
+                    scope.contains(name) && object.listed_us <= now_us
+                };
+                let found = self.objects.iter().filter(listed);
                 let found = found.map(|(name, object)| (name.clone(), object.bytes.len() as u64));
                 return Response::Listing(found.collect());
             }

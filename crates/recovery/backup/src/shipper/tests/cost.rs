@@ -33,12 +33,12 @@ fn traffic(cut_ms: u64, every_ms: u64, bytes: usize, duration_ms: u64) -> Traffi
 #[test]
 fn a_day_uploads_and_downloads_at_most_four_times_the_log() {
     let day = traffic(500, 500, 200, DAY_MS);
-    assert!(day.puts < 183_000 && day.gets < 19_000 && day.lists < 9_000, "{day:?}");
+    assert!(day.puts < 183_000 && day.gets < 19_000 && day.lists < 18_000, "{day:?}");
 }
 
 #[test]
 fn a_longer_upload_interval_makes_fewer_requests() {
-    for (cut_ms, puts, lists) in [(10_000, 12_000, 3_100), (MINUTE_MS, 1_600, 3_100)] {
+    for (cut_ms, puts, lists) in [(10_000, 12_000, 6_200), (MINUTE_MS, 1_600, 6_200)] {
         let day = traffic(cut_ms, 10_000, 200, DAY_MS);
         assert!(day.puts < puts && day.lists < lists, "{day:?}");
     }

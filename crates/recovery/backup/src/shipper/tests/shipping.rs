@@ -201,7 +201,7 @@ fn late_responses_are_ignored() {
     let state = LogState { leads: true, ..bench.state() };
     shipper.handle(Event::Log(state), 1000, &mut requests);
     let [request] = &requests[..] else { panic!("{requests:?}") };
-    assert_eq!((request.deadline_ms, &request.work), (3000, &Work::List { after: String::new() }));
+    assert_eq!((request.deadline_ms, &request.work), (3000, &Work::List { scope: Scope::all() }));
     let number = request.number;
     shipper.handle(Event::Log(state), 3000, &mut Vec::new());
     assert_eq!(shipper.status().last_error, "the request timed out");
@@ -378,7 +378,7 @@ fn a_follower_of_a_quiet_cluster_sees_the_last_write_arrive() {
     leader.run(1000);
     follower.bucket = leader.bucket;
     follower.run(90_000);
-    assert_eq!((follower.shipper.status().behind_ms, follower.traffic.lists), (0, 2));
+    assert_eq!((follower.shipper.status().behind_ms, follower.asked.matches('l').count()), (0, 2));
 }
 
 #[test]

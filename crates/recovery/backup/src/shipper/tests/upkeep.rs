@@ -27,12 +27,12 @@ fn a_large_merge_does_not_delay_the_restore_point() {
 
 #[test]
 fn listings_stay_short_while_deletions_are_denied() {
-    let mut bench = Bench::new(Settings { listed_max: 200, ..eager() });
+    let mut bench = Bench::new(eager());
     bench.refuses = |work| matches!(work, Work::Delete { .. });
     bench.load(5 * MINUTE_MS);
     let timeline = bench.shipper.status().timeline.unwrap();
-    let Context { schedule, listing, settings, .. } = &mut bench.shipper.cx;
-    let listed = bench.bucket.range(schedule.list_from(timeline, listing, settings)..).count();
+    let scope = Scope::routine(&mut bench.shipper.cx, timeline);
+    let listed = bench.bucket.keys().filter(|name| scope.contains(name)).count();
     assert!(bench.bucket.len() > 600 && listed < 170, "{listed} of {}", bench.bucket.len());
     assert_eq!(bench.problems(), ["delete"]);
     assert!(bench.shipper.status().index.0 >= 580);
@@ -49,7 +49,10 @@ fn a_partial_listing_whose_segments_were_all_merged_keeps_the_restore_point() {
     let before = bench.shipper.status();
     let now_ms = bench.shipper.cx.now_ms;
 
-    bench.shipper.listed(&before.timeline.unwrap().log_prefix(), Vec::new(), now_ms);
+    let scope = Scope::routine(&mut bench.shipper.cx, before.timeline.unwrap());
+    let others = bench.bucket.iter().filter(|(name, _)| !name.contains("/log/"));
+    let others = others.map(|(name, bytes)| (name.clone(), bytes.len() as u64));
+    bench.shipper.listed(&scope, others.collect(), now_ms);
     assert_eq!(bench.shipper.status().index, before.index);
     assert_eq!(bench.shipper.cx.schedule.audit_at_ms, now_ms);
 }

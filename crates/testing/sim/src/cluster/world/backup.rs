@@ -106,7 +106,6 @@ impl Backup {
             follow_ms: 2_000,
             late_ms: LATE_US / 1000 + 500,
             audit_ms: 5_000,
-            listed_max: [3, 2_000][rng.random_range(0..2)],
             lag_max_ms: 3_000,
             request_ms: 4_000,
             full_backup_limit_ms: 8_000,

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use ::backup::{
     catalog::Catalog,
     names::Timeline,
-    shipper::{Doing, Request, Settings, Status, Work},
+    shipper::{Doing, Request, Scope, Settings, Status, Work},
 };
 use api::ids::RaftIndex;
 
@@ -40,7 +40,7 @@ pub(super) struct Claims {
 /// A request for a listing of whole timelines.
 struct Listing {
     number: u64,
-    after: String,
+    scope: Scope,
     deadline_ms: u64,
     /// The length of [`Bucket::damage`] when the bucket handled it.
     damage: usize,
@@ -53,10 +53,10 @@ impl Claims {
 
     pub(super) fn note_request(&mut self, request: &Request) {
         // The end of a timeline proves no loss, because its segments may have been merged.
-        if let Request { number, deadline_ms, work: Work::List { ref after } } = *request
-            && !after.contains("/log/")
+        if let Request { number, deadline_ms, work: Work::List { ref scope } } = *request
+            && scope.tail.is_none()
         {
-            self.listing = Some(Listing { number, after: after.clone(), deadline_ms, damage: 0 });
+            self.listing = Some(Listing { number, scope: scope.clone(), deadline_ms, damage: 0 });
         }
     }
 
@@ -70,8 +70,8 @@ impl Claims {
 
     pub(super) fn listing_received(&mut self, number: u64, now_ms: u64, bucket: &Bucket) {
         let listing = self.listing.take_if(|it| it.number == number && now_ms < it.deadline_ms);
-        let Some(Listing { after, damage, .. }) = listing else { return };
-        self.shown.extend((0..damage).filter(|at| bucket.damage[*at].name > after));
+        let Some(Listing { scope, damage, .. }) = listing else { return };
+        self.shown.extend((0..damage).filter(|at| scope.contains(&bucket.damage[*at].name)));
     }
 
     /// Records a status, and returns whether its restore point must be checked again.

@@ -8,7 +8,7 @@
 use ::backup::{
     catalog::Catalog,
     names::{FullBackup, Idle, Object, Timeline},
-    shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Work},
+    shipper::{Event as ShipperEvent, LogState, Response, Scope, Settings, Shipper, Work},
     succession::Installation,
 };
 use api::{
@@ -127,8 +127,8 @@ impl Twin {
             if let Work::Delete { names } = &request.work {
                 deleted.extend_from_slice(names);
             }
-            if let Work::List { after } = &request.work {
-                self.note_listing(bucket, after);
+            if let Work::List { scope } = &request.work {
+                self.note_listing(bucket, scope);
             }
 
             let response = match request.work {
@@ -162,10 +162,10 @@ impl Twin {
     }
 
     /// Notes whether a listing of the names after `after` shows the loss of an own key marker.
-    fn note_listing(&mut self, bucket: &Bucket, after: &str) {
+    fn note_listing(&mut self, bucket: &Bucket, scope: &Scope) {
         let mut missing = bucket.lost_key_markers().filter(|marker| {
             let name = marker.to_string();
-            after < name.as_str() && bucket.get(&name).is_none()
+            scope.contains(&name) && bucket.get(&name).is_none()
         });
         self.has_missed_key_marker |= missing.any(|it| self.timelines.contains(&it.timeline));
     }
