@@ -121,7 +121,7 @@ a_point_in_time_is_restored() { restores_to before.json --from "$URL" --at "$BEF
 a_restore_outlasts_an_unreliable_server() {
   local -x AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:9001/credentials
   with_fault unreliable restores_to latest.json --from "$URL&credentials=container&timeout=$((4 * TIME_SCALE))s" &&
-    struck empty-page foreign-name stall cut-{1..6} &&
+    struck empty-page foreign-name stall cut-{1..6} throttling &&
     grep '/credentials .* 503 ' proxy.log && grep 'continuation-token=4' proxy.log && [ "$(grep -c '/db .* 206 ' proxy.log)" -ge 7 ]
 }
 an_incomplete_listing_fails_the_restore() {

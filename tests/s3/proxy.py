@@ -9,7 +9,8 @@ fails once and then serves temporary credentials from MinIO. The file `fault` se
 truncated   Listings lack their last object, and have no continuation token.
 web-page    The response to a listing is a web page with status 200.
 unreliable  The first listing begins with slow, empty pages. Listings have a foreign name. The download
-            of a full backup stalls once, and is then cut six times.
+            of a full backup stalls once, and is then cut six times. The first segment is refused
+            six times, as by a server that throttles requests.
 """
 
 import datetime
@@ -34,6 +35,7 @@ FOREIGN = (
     b"<LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
 )
 EMPTY_PAGES = 5
+throttled: list[str] = []
 credential_requests, pages, downloads = itertools.count(), itertools.count(), itertools.count()
 delayed_page = b""
 
@@ -125,6 +127,10 @@ class Proxy(http.server.BaseHTTPRequestHandler):
                 self.rfile.read(1)  # This stalls until the client closes the connection.
             self.close_connection = True
             return None
+        if fault == "unreliable" and "/log/" in self.path and throttled[:1] in ([], [self.path]) and len(throttled) < 6:
+            log_fault("throttling")
+            throttled.append(self.path)
+            return self.respond(503, [], b"<Error><Code>SlowDown</Code></Error>")
         return self.respond(status, headers, body)
 
     def respond(self, status: int, headers: Headers, body: bytes) -> None:

@@ -96,6 +96,11 @@ impl Bucket {
         Ok(Bucket { inner: Arc::new(Inner { place, store, supports_conditions, needs_checksums }) })
     }
 
+    /// The URL's `timeout=`.
+    pub fn timeout(&self) -> Duration {
+        self.inner.place.timeout
+    }
+
     /// This machine's time minus the server's at its latest response, to about a second. There is
     /// none before the first response, or for a directory.
     pub fn clock_ahead_ms(&self) -> Option<i64> {
@@ -133,13 +138,8 @@ impl Bucket {
     /// Streams an object. A download that is interrupted or stalls is resumed.
     pub async fn read(&self, name: &str) -> Result<Reader, Error> {
         let attempt = self.attempt("read", name);
-        let request = || self.request(&attempt, GetOptions::default());
-        let result = match request().await {
-            // Another connection may work.
-            Err(error) if error.kind == Kind::Timeout && !self.is_directory() => request().await,
-            result => result,
-        };
-        Ok(Reader::new(self.clone(), name.to_owned(), result?))
+        let result = self.request(&attempt, GetOptions::default()).await?;
+        Ok(Reader::new(self.clone(), name.to_owned(), result))
     }
 
     /// Requests an object, a range of it, or its metadata.

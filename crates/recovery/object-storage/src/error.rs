@@ -67,11 +67,8 @@ impl Attempt<'_> {
     }
 
     pub(crate) fn timed_out(&self, limit: Duration) -> Error {
-        let limit = go_text::duration::format(limit);
-        let why = format!(
-            "no response within {limit}; check the network, or increase timeout= in the URL"
-        );
-        self.failed(Kind::Timeout, why)
+        let (kind, why) = self.explain(&Failure::Stalled(limit));
+        self.failed(kind, why)
     }
 
     /// Explains an error of the library.
@@ -86,6 +83,10 @@ impl Attempt<'_> {
     fn explain(&self, failure: &Failure) -> (Kind, String) {
         match failure {
             Failure::Refused(refusal) => self.explain_refusal(refusal),
+            Failure::Stalled(_) => (
+                Kind::Timeout,
+                format!("{failure}; check the network, or increase timeout= in the URL"),
+            ),
             Failure::Keys(text) => (Kind::Keys, text.clone()),
             Failure::Invalid(text) => (
                 Kind::Other,
@@ -200,6 +201,10 @@ impl Attempt<'_> {
             status if status.is_server_error() => (
                 Kind::Busy,
                 format!("the server reported an internal error; try again later ({details})"),
+            ),
+            _ if refusal.is_transient() => (
+                Kind::Busy,
+                format!("the server cannot serve the request now; try again later ({details})"),
             ),
             _ => (Kind::Other, format!("the server rejected the request ({details})")),
         }

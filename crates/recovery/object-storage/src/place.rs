@@ -51,7 +51,8 @@ pub(crate) struct Place {
     /// The kind of server-side encryption.
     pub(crate) sse: Option<String>,
     pub(crate) kms_key: Option<String>,
-    /// How long an operation may go without progress, not counting the allowance for its size.
+    /// How long an operation may go without progress, not counting the allowance for its size, and
+    /// for how long a request is retried.
     pub(crate) timeout: Duration,
     pub(crate) credentials: Option<Given>,
     pub(crate) credentials_file: Option<PathBuf>,
@@ -61,7 +62,7 @@ pub(crate) struct Place {
 }
 
 /// The default of `timeout=`.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 const S3: &[Provider] = &[Provider::S3];
 const SERVERS: &[Provider] = &[Provider::S3, Provider::Google, Provider::Azure];

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::{
     bucket::{Bucket, within},
     error::{Error, Kind},
-    store::PAUSES,
+    requests::pause,
 };
 
 const FILE_CHUNK_BYTES: usize = 256 << 10;
@@ -56,8 +56,7 @@ impl Reader {
     }
 
     /// Returns the next chunk, or `None` at the end. After a transient failure, it tries to resume
-    /// until the time limit has passed. The library resumes too, but only a few times for each
-    /// request, and not after a stall.
+    /// until the time limit has passed.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         let mut first_failure = None;
         loop {
@@ -73,7 +72,7 @@ impl Reader {
             if !is_transient || !can_resume || waited >= self.bucket.limit(0) {
                 return Err(error);
             }
-            tokio::time::sleep(waited.clamp(PAUSES[0], PAUSES[1])).await;
+            pause(waited).await;
         }
     }
 

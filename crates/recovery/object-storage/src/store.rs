@@ -1,9 +1,9 @@
 //! Builds the library's store for a URL, without sending a request.
 
-use std::{path::Path as File, sync::Arc, time::Duration};
+use std::{path::Path as File, sync::Arc};
 
 use object_store::{
-    BackoffConfig, ClientOptions, ObjectStore, RetryConfig, StaticCredentialProvider,
+    ClientOptions, ObjectStore, RetryConfig, StaticCredentialProvider,
     aws::{AmazonS3Builder, AwsCredential, Checksum},
     azure::{AzureCredential, MicrosoftAzureBuilder},
     gcp::{GcpCredential, GoogleCloudStorageBuilder},
@@ -19,14 +19,6 @@ use crate::{
     requests::Client,
     setup_error::SetupError,
 };
-
-/// The shortest and the longest pause before a retry.
-pub(crate) const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
-/// The number of retries of a request. Callers retry whole operations as well.
-const RETRIES: usize = 4;
-/// The age up to which a request is retried, for example a slow upload that was interrupted. A
-/// retry has the original signature, which servers accept for 15 minutes.
-const RETRY_AGE_MAX: Duration = Duration::from_secs(10 * 60);
 
 pub(crate) struct Store {
     pub(crate) objects: Arc<dyn ObjectStore>,
@@ -62,13 +54,9 @@ impl Store {
     }
 }
 
-fn retry() -> RetryConfig {
-    let [init_backoff, max_backoff] = PAUSES;
-    RetryConfig {
-        backoff: BackoffConfig { init_backoff, max_backoff, base: 2. },
-        max_retries: RETRIES,
-        retry_timeout: RETRY_AGE_MAX,
-    }
+/// Turns off the library's retries, because this crate's clients make their own.
+pub(crate) fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
 /// Empty credentials for unsigned requests. Without any, the library would query the instance
@@ -94,7 +82,7 @@ fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, SetupEr
         .with_endpoint(endpoint)
         .with_virtual_hosted_style_request(!path_style)
         .with_client_options(http_allowed())
-        .with_retry(retry())
+        .with_retry(no_retries())
         .with_disable_tagging(true)
         // The library panics if the response to a bulk deletion names an unknown object.
         .with_disable_bulk_delete(true)
@@ -154,7 +142,7 @@ fn google(place: &Place, options: &Options, root: Path) -> Result<Store, SetupEr
         .with_bucket_name(&place.bucket)
         .with_base_url(endpoint)
         .with_client_options(http_allowed())
-        .with_retry(retry())
+        .with_retry(no_retries())
         // Bulk deletions need Google's JSON API, which compatible services may lack.
         .with_disable_bulk_delete(true)
         .with_http_connector(client.clone());
@@ -195,7 +183,7 @@ fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, SetupErr
         .with_container_name(&place.bucket)
         .with_endpoint(endpoint)
         .with_client_options(http_allowed())
-        .with_retry(retry())
+        .with_retry(no_retries())
         .with_disable_tagging(true)
         .with_http_connector(client.clone());
     builder = match keys {

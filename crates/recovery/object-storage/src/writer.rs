@@ -12,6 +12,7 @@ use tokio::{runtime::Handle, task::JoinSet};
 use crate::{
     bucket::{Bucket, Put, is_taken, within},
     error::{Error, Kind},
+    progress::unless_stalled,
 };
 
 /// The size of every part but the last, which is the minimum for S3. Some servers need equal parts.
@@ -127,10 +128,10 @@ impl Writer {
         }
         let attempt = self.bucket.attempt("write", &self.name);
         let limit = self.bucket.limit(0) + JOINING;
-        let error = match tokio::time::timeout(limit, upload.parts.complete()).await {
-            Ok(Ok(())) => return Ok(Put::Created),
-            Ok(Err(error)) => error,
-            Err(_) => return Err(attempt.timed_out(limit)),
+        let error = match unless_stalled(limit, upload.parts.complete()).await {
+            Some(Ok(())) => return Ok(Put::Created),
+            Some(Err(error)) => error,
+            None => return Err(attempt.timed_out(limit)),
         };
 
         // An earlier attempt may have completed the object, although its response was lost.

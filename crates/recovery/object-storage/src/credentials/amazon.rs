@@ -175,7 +175,7 @@ impl Service {
         };
 
         let store = builder
-            .with_retry(super::no_retries())
+            .with_retry(crate::store::no_retries())
             .with_http_connector(Transport { issuer, options: options.clone() })
             .build();
         Ok(store.map_err(|error| self.failed(&reason(&error)))?.credentials().clone())

@@ -168,7 +168,7 @@ fn directory(place: &Place, options: &Options) -> Result<Option<Source>, SetupEr
     let host = options.variable("AZURE_AUTHORITY_HOST");
     let client = Client::of(place, host.unwrap_or("https://"), options)?;
     let builder = builder
-        .with_retry(super::no_retries())
+        .with_retry(crate::store::no_retries())
         .with_http_connector(Issuer { client, limit: super::FETCH_LIMIT });
     let builder = match host {
         Some(host) => builder.with_authority_host(host.trim_end_matches('/')),

@@ -21,7 +21,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::StatusCode;
 use object_store::{
-    ClientOptions, RetryConfig,
+    ClientOptions,
     client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService},
 };
 use serde_json::Value;
@@ -181,11 +181,6 @@ fn reason(error: &object_store::Error) -> String {
     }
 }
 
-/// The setting for the library's providers, whose requests an [`Issuer`] retries.
-fn no_retries() -> RetryConfig {
-    RetryConfig { max_retries: 0, ..RetryConfig::default() }
-}
-
 /// A client of a service that issues credentials. Every request for credentials goes through one.
 #[derive(Clone, Debug)]
 struct Issuer {
@@ -271,7 +266,7 @@ fn is_retryable(failure: &Failure) -> bool {
     failure.is_transient()
         || matches!(failure, Failure::Refused(refusal)
             if matches!(refusal.status, StatusCode::NOT_FOUND | StatusCode::GONE)
-                || matches!(refusal.code.as_str(), "Throttling" | "IDPCommunicationError"))
+                || refusal.code == "IDPCommunicationError")
 }
 
 fn json(text: &[u8]) -> Result<Value, Failure> {

@@ -1,6 +1,6 @@
 //! The failures of a request, and the parsing of error responses.
 
-use std::{borrow::Cow, error::Error as _};
+use std::{borrow::Cow, error::Error as _, time::Duration};
 
 use go_text::moment;
 use http::{HeaderMap, StatusCode, Uri, response::Parts};
@@ -25,6 +25,9 @@ pub(crate) enum Failure {
     Certificate(String),
     /// The connection ended too early.
     Cut(String),
+    /// The request made no progress for this long.
+    #[error("no response within {}", go_text::duration::format(*.0))]
+    Stalled(Duration),
     /// The server reported success, but its response cannot be used.
     Invalid(String),
     /// Credentials are not available. The text includes advice.
@@ -41,28 +44,17 @@ impl From<hyper::Error> for Failure {
 impl Failure {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Failure::Refused(refusal) => is_transient(refusal.status),
-            Failure::Cut(_) | Failure::Unreached(_) => true,
+            Failure::Refused(refusal) => refusal.is_transient(),
+            Failure::Cut(_) | Failure::Unreached(_) | Failure::Stalled(_) => true,
             Failure::Certificate(_) | Failure::Invalid(_) | Failure::Keys(_) => false,
         }
     }
 }
 
-/// The kind decides whether the library retries. Every request of this crate may be sent twice,
-/// because a writer checks afterwards whether the stored object is its own.
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> HttpError {
-        let kind =
-            if failure.is_transient() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
-        HttpError::new(kind, failure)
+        HttpError::new(HttpErrorKind::Unknown, failure)
     }
-}
-
-/// Whether a request that failed with this status may succeed if it is sent again.
-fn is_transient(status: StatusCode) -> bool {
-    let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT];
-    let never = [StatusCode::NOT_IMPLEMENTED, StatusCode::INSUFFICIENT_STORAGE];
-    busy.contains(&status) || status.is_server_error() && !never.contains(&status)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -137,6 +129,29 @@ impl Refusal {
         });
         let text = text.split("--batchresponse").next().unwrap_or_default();
         (!status.is_success()).then(|| Refusal::new(status, &headers.collect(), text))
+    }
+
+    /// Whether the request may succeed if it is sent again. Amazon reports some such failures with
+    /// status 400 or 200, and passes on those of its key service with the prefix `KMS.`.
+    pub(crate) fn is_transient(&self) -> bool {
+        const CODES: [&str; 9] = [
+            "BandwidthLimitExceeded",
+            "InternalError",
+            "LimitExceeded",
+            "PriorRequestNotComplete",
+            "RequestLimitExceeded",
+            "RequestTimeout",
+            "ServiceUnavailable",
+            "SlowDown",
+            "TooManyRequests",
+        ];
+        let code = self.code.trim_start_matches("KMS.").trim_end_matches("Exception");
+        let is_named = CODES.contains(&code) || code.contains("Throttl");
+
+        let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT];
+        let never = [StatusCode::NOT_IMPLEMENTED, StatusCode::INSUFFICIENT_STORAGE];
+        let status = self.status;
+        is_named || busy.contains(&status) || status.is_server_error() && !never.contains(&status)
     }
 
     /// Whether this may be how S3 rejects an upload without a checksum where Object Lock applies.

@@ -10,6 +10,7 @@ mod page;
 mod pool;
 #[cfg(test)]
 mod proxy_tests;
+mod retry;
 
 use std::{
     fmt,
@@ -37,17 +38,19 @@ use parking_lot::Mutex;
 
 use crate::{
     options::Options,
-    place::{Place, Provider},
+    place::{Place, Provider, TIMEOUT},
+    progress::Progress,
     setup_error::SetupError,
 };
 pub(crate) use clock::ServerClock;
 pub(crate) use failure::{Failure, Refusal};
 use pool::{Origin, Pool};
+pub(crate) use retry::pause;
 
 /// The time limit for connecting, and again for the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The size limit for the response to a batch of one deletion.
-const BATCH_MAX_BYTES: usize = 64 << 10;
+/// The size limit for a successful response that may contain an error.
+const OUTCOME_MAX_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {
@@ -62,12 +65,15 @@ pub(crate) struct Trust {
 #[derive(Clone)]
 pub(crate) struct Client {
     inner: Arc<Inner>,
+    /// For how long the library's requests are retried.
+    timeout: Duration,
 }
 
 struct Inner {
     pool: Pool,
     /// Whether a multipart upload is completed only if the object does not exist.
     guards_completion: AtomicBool,
+    has_responded: AtomicBool,
     clock: Mutex<Option<ServerClock>>,
 }
 
@@ -90,7 +96,10 @@ impl Client {
             skip_verify: place.insecure_skip_verify,
             options: options.clone(),
         };
-        Client::new(&trust, endpoint.starts_with("https:"))
+        Ok(Client {
+            timeout: place.timeout,
+            ..Client::new(&trust, endpoint.starts_with("https:"))?
+        })
     }
 
     /// Reads the CA bundle if requests will be encrypted. It opens no connection yet.
@@ -110,9 +119,13 @@ impl Client {
         let variable = |name: &str| trust.options.variable(name).map(str::to_owned);
         let proxy = tls::Proxy::from_variables(variable).filter(|_| encrypted);
         proxy.iter().try_for_each(tls::Proxy::check).map_err(|_| tls::InvalidProxy)?;
-        let pool = Pool::new(connector, proxy);
-        let guards_completion = AtomicBool::new(false);
-        Ok(Client { inner: Arc::new(Inner { pool, guards_completion, clock: Mutex::default() }) })
+        let inner = Inner {
+            pool: Pool::new(connector, proxy),
+            guards_completion: AtomicBool::new(false),
+            has_responded: AtomicBool::new(false),
+            clock: Mutex::default(),
+        };
+        Ok(Client { inner: Arc::new(inner), timeout: TIMEOUT })
     }
 
     /// The server's clock at its latest response.
@@ -145,6 +158,7 @@ impl Client {
     }
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let is_completion = completes_upload(&request);
         let (origin, request) = address(request)?;
         let uri = request.uri().clone();
         let listing = page::Listing::of(request.uri());
@@ -152,6 +166,7 @@ impl Client {
 
         let (response, connection) = self.inner.pool.send(&origin, request).await?;
         let (head, body) = response.into_parts();
+        self.inner.has_responded.store(true, Ordering::Relaxed);
         if let Some(clock) = ServerClock::of(&head.headers) {
             *self.inner.clock.lock() = Some(clock);
         }
@@ -163,13 +178,21 @@ impl Client {
         let mut body = HttpResponseBody::new(body);
         if let Some(listing) = listing {
             body = listing.check(&collect(body, page::MAX_BYTES).await?)?.into();
-        } else if is_batch {
-            // The library sends each Azure deletion as a batch, and drops the error code inside.
-            let batch = collect(body, BATCH_MAX_BYTES).await?;
-            if let Some(refusal) = Refusal::in_batch(&String::from_utf8_lossy(&batch)) {
+        } else if is_batch || is_completion {
+            // The library sends each Azure deletion as a batch, and drops the error code inside. S3
+            // sends its status before it joins the parts of an upload, which may then fail.
+            let outcome = collect(body, OUTCOME_MAX_BYTES).await?;
+            let text = String::from_utf8_lossy(&outcome);
+            let refusal = match is_batch {
+                true => Refusal::in_batch(&text),
+                false => text
+                    .contains("<Error>")
+                    .then(|| Refusal::new(head.status, &head.headers, &text)),
+            };
+            if let Some(refusal) = refusal {
                 return Err(Failure::Refused(refusal));
             }
-            body = batch.into();
+            body = outcome.into();
         }
         Ok(http::Response::from_parts(head, body))
     }
@@ -183,7 +206,8 @@ pub(crate) async fn collect(body: HttpResponseBody, limit: usize) -> Result<Byte
 #[async_trait]
 impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        self.send(request).await.map_err(HttpError::from)
+        let progress = Progress::current();
+        Ok(progress.suspended(self.persist(request, progress.limit)).await?)
     }
 }
 

@@ -42,8 +42,9 @@ async fn errors_name_the_operation_the_object_and_a_remedy() {
 
 #[tokio::test]
 async fn a_busy_server_is_retried_and_then_reported() {
-    let (server, bucket) = served_bucket().await;
-    for _ in 0..5 {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "&timeout=1s");
+    for _ in 0..10 {
         server.fail("GET", Fault::Error(503, "SlowDown", "Please reduce your request rate."));
     }
     let error = bucket.list("").await.unwrap_err();
@@ -57,7 +58,7 @@ async fn a_busy_server_is_retried_and_then_reported() {
 async fn a_stalled_request_times_out() {
     let server = Server::start().await;
     let bucket = bucket(&server, "&timeout=300ms");
-    for verb in ["GET", "GET", "PUT", "DELETE"] {
+    for verb in ["GET", "PUT", "DELETE"].repeat(2) {
         server.fail(verb, Fault::Hang);
     }
     let read = bucket.get("a").await.unwrap_err();

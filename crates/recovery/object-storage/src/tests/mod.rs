@@ -4,6 +4,7 @@ mod directories;
 mod errors;
 mod google;
 mod listings;
+mod retries;
 mod s3;
 pub(crate) mod server;
 mod transfers;

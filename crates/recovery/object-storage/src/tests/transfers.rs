@@ -5,13 +5,13 @@ use crate::{Error, Kind, Put};
 
 const BYTES: usize = 100_000;
 /// The time limit of these tests, which only skipping the clock can reach.
-const LIMIT: Duration = Duration::from_secs(3600);
+const LIMIT: Duration = Duration::from_secs(300);
 
 /// Starts a download whose response has this fault, and reads the first thousand bytes.
 async fn download(server: &Server, fault: Fault) -> (Reader, Vec<u8>) {
     server.put("etcd/a", pattern(BYTES));
     server.fail("GET", fault);
-    let mut reader = bucket(server, "&timeout=1h").read("a").await.expect("the object exists");
+    let mut reader = bucket(server, "&timeout=5m").read("a").await.expect("the object exists");
     let mut start = Vec::new();
     while start.len() < 1000 {
         start.extend(reader.chunk().await.expect("the start arrives").expect("it is long enough"));
@@ -35,7 +35,7 @@ async fn a_download_is_resumed_any_number_of_times() {
 }
 
 #[tokio::test]
-async fn a_download_outlasts_the_retries_of_one_request() {
+async fn the_resumption_of_a_download_outlasts_throttling() {
     let server = Server::start().await;
     let (mut reader, mut all) = download(&server, Fault::CutBody(1000)).await;
     (0..5).for_each(|_| server.fail("GET", Fault::Error(503, "SlowDown", "later")));
@@ -57,7 +57,7 @@ async fn a_download_that_stalls_before_its_first_byte_is_requested_again() {
     let server = Server::start().await;
     server.put("etcd/a", pattern(BYTES));
     server.fail("GET", Fault::Hang);
-    let bucket = bucket(&server, "&timeout=1h");
+    let bucket = bucket(&server, "&timeout=5m");
     let wait = async {
         while server.seen().0.is_empty() {
             tokio::task::yield_now().await;

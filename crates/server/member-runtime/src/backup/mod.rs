@@ -93,12 +93,15 @@ impl Options {
         object_storage::Bucket::open(&self.url, &object_storage::Options::of_process()).is_ok()
     }
 
-    fn settings(&self, place: &str) -> Settings {
+    fn settings(&self, objects: &Objects) -> Settings {
         let defaults = Settings::uploading_every(self.upload_every.as_millis() as u64);
+        let place = objects.place();
         Settings {
             log_bytes_max: self.log_bytes_max,
             keep: self.keep,
             verify_every_ms: self.verify_every.as_millis() as u64,
+            // A request must outlast its retries, which then report the cause of its failure.
+            request_ms: defaults.request_ms.max(2 * objects.bucket.timeout().as_millis() as u64),
             list_ms: if place.starts_with("file:") { DIRECTORY_LIST_MS } else { defaults.list_ms },
             ..defaults
         }
@@ -115,7 +118,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let timeline_file = TimelineFile::open(handle, &place);
     // A recovery records the ID of the old cluster among the removed members.
     let ancestors = handle.shared().membership().removed().map(|id| ClusterId(id.0)).collect();
-    let mut shipper = Shipper::new(options.settings(&place), handle.cluster())
+    let mut shipper = Shipper::new(options.settings(&objects), handle.cluster())
         .with_past(timeline_file.timeline, ancestors)
         .with_backed_up(timeline_file.backed_up)
         .with_encrypted(timeline_file.encrypted)

@@ -1,0 +1,62 @@
+//! Repeats a request to a bucket's server. The library repeats none, and no caller has to.
+//!
+//! Every request of this crate may be sent twice, because a writer checks afterwards whether the
+//! stored object is its own.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use object_store::client::{HttpRequest, HttpResponse};
+use tokio::time::Instant;
+
+use super::{Client, Failure};
+use crate::progress::unless_stalled;
+
+/// For how long a server that has never responded is retried. Its address is probably wrong, and
+/// nothing has been transferred that a failure would discard.
+const FIRST_CONTACT: Duration = Duration::from_secs(1);
+/// The age up to which a request is retried. A retry has the original signature, which servers
+/// accept for 15 minutes.
+const AGE_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// Waits before a retry. The pause doubles with the time that was `waited` since the first failure.
+pub(crate) async fn pause(waited: Duration) {
+    tokio::time::sleep(waited.clamp(Duration::from_millis(200), Duration::from_secs(2))).await;
+}
+
+impl Client {
+    /// Sends a request until it succeeds, fails for good, or has been failing for `timeout=`. An
+    /// attempt fails if it makes no progress for `limit`.
+    pub(super) async fn persist(
+        &self,
+        request: HttpRequest,
+        limit: Duration,
+    ) -> Result<HttpResponse, Failure> {
+        let signed = Instant::now();
+        let mut first_failure = None;
+        loop {
+            let failure = match unless_stalled(limit, self.send(request.clone())).await {
+                Some(Ok(response)) => return Ok(response),
+                Some(Err(failure)) => failure,
+                None => Failure::Stalled(limit),
+            };
+
+            let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
+            if waited >= self.patience(&failure) || signed.elapsed() >= AGE_MAX {
+                return Err(failure);
+            }
+            pause(waited).await;
+        }
+    }
+
+    /// For how long a request that fails in this way is retried.
+    fn patience(&self, failure: &Failure) -> Duration {
+        let has_responded = self.inner.has_responded.load(Ordering::Relaxed);
+        match failure {
+            // The settings have worked, so the handshake was probably interrupted.
+            Failure::Certificate(_) if has_responded => self.timeout,
+            _ if !failure.is_transient() => Duration::ZERO,
+            _ if has_responded => self.timeout,
+            _ => self.timeout.min(FIRST_CONTACT),
+        }
+    }
+}
