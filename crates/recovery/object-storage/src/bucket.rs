@@ -172,7 +172,8 @@ impl Bucket {
         let limit = self.limit(body.len() as u64);
         let supports_conditions = &self.inner.supports_conditions;
 
-        for turn in 0..CONFLICT_ATTEMPTS {
+        let mut conflicts = 0;
+        loop {
             let mut mode = PutMode::Create;
             if supports_conditions.get() == Some(&false) {
                 mode = PutMode::Overwrite;
@@ -203,12 +204,13 @@ impl Bucket {
             if let Some(put) = self.existing(name, &body).await? {
                 return Ok(put);
             }
-            tokio::time::sleep(Duration::from_millis(100) * 2u32.pow(turn)).await;
+            // These statuses have other causes too, which only the server can explain.
+            conflicts += 1;
+            if conflicts == CONFLICT_ATTEMPTS {
+                return Err(attempt.of(&error));
+            }
+            tokio::time::sleep(Duration::from_millis(100) * 2u32.pow(conflicts)).await;
         }
-
-        let why =
-            "concurrent writes to the same object kept conflicting, and none of them completed";
-        Err(attempt.failed(Kind::Busy, why))
     }
 
     async fn put_once(&self, path: &Path, body: &Bytes, mode: PutMode) -> object_store::Result<()> {

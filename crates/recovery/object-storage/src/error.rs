@@ -142,6 +142,11 @@ impl Attempt<'_> {
                 }
                 (Kind::Keys, format!("the credentials are invalid; check {keys} ({details})"))
             }
+            "AuthorizationFailure" => {
+                let advice = "check that the storage account's firewall admits this machine, and \
+                              that the credentials have the permission";
+                (Kind::Denied, format!("access denied; {advice} ({details})"))
+            }
             "ExpiredToken" | "TokenRefreshRequired" => {
                 (Kind::Keys, format!("the credentials have expired; renew {keys} ({details})"))
             }

@@ -19,6 +19,8 @@ pub(crate) enum SetupError {
     Proxy(#[from] tls::InvalidProxy),
     #[error("AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST:PORT")]
     EndpointVariable,
+    #[error("the directory buckets of Amazon S3 are not supported; use a general purpose bucket")]
+    DirectoryBucket,
 
     #[error("no credentials are configured; {advice}; {OF_MACHINE}")]
     NoCredentials { advice: &'static str },

@@ -125,6 +125,8 @@ fn amazon_endpoint(
     let tail = if region.starts_with("cn-") { ".cn" } else { "" };
     let server = match given {
         Some(server) => server.trim_end_matches('/').to_owned(),
+        // Amazon reserves this suffix. Such buckets need sessions, and cannot list from a name on.
+        None if place.bucket.ends_with("--x-s3") => return Err(SetupError::DirectoryBucket),
         None => format!("https://s3.{region}.amazonaws.com{tail}"),
     };
     let endpoint = match server.split_once("://") {

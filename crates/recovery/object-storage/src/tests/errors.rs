@@ -41,6 +41,22 @@ async fn errors_name_the_operation_the_object_and_a_remedy() {
 }
 
 #[tokio::test]
+async fn a_failed_precondition_without_an_object_is_reported_in_the_servers_words() {
+    let (server, bucket) = served_bucket().await;
+    for _ in 0..4 {
+        server.fail("PUT", Fault::Error(412, "PreconditionFailed", "A policy is violated."));
+    }
+    let error = bucket.put("a", Bytes::from("a")).await.unwrap_err();
+    assert!(error.to_string().contains("A policy is violated."), "{error}");
+}
+
+#[test]
+fn a_directory_bucket_is_refused() {
+    let error = Bucket::open("s3://b--use1-az4--x-s3/p", &options()).unwrap_err();
+    assert!(error.to_string().contains("use a general purpose bucket"), "{error}");
+}
+
+#[tokio::test]
 async fn a_busy_server_is_retried_and_then_reported() {
     let server = Server::start().await;
     let bucket = bucket(&server, "&timeout=1s");
@@ -151,7 +167,7 @@ async fn an_expired_sas_token_is_not_taken_for_a_missing_permission() {
         ("2001-01-01T10%3A00%3A00Z", "the SAS token has expired"),
         ("2001-01-01T10%3A00Z", "the SAS token has expired"),
         ("2001-01-01", "the SAS token has expired"),
-        ("2999-01-01", "grant the credentials permission"),
+        ("2999-01-01", "the storage account's firewall"),
     ] {
         let endpoint = format!("AccountName=a;BlobEndpoint=http://{}/a", server.address);
         let connection = format!("{endpoint};SharedAccessSignature=se={end}&sig=x");
