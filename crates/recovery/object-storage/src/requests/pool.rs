@@ -32,7 +32,8 @@ impl Origin {
             Some(scheme) if *scheme == Scheme::HTTPS => (tls::Scheme::Tls, 443),
             _ => (tls::Scheme::Plain, 80),
         };
-        let host = uri.host().unwrap_or_default().to_owned();
+        // The library signs the host in lower case.
+        let host = uri.host().unwrap_or_default().to_ascii_lowercase();
         let port = uri.port_u16().unwrap_or(usual);
         let name = if port == usual { host.clone() } else { format!("{host}:{port}") };
         let name = HeaderValue::try_from(name)
@@ -162,5 +163,16 @@ impl Body for ResponseBody {
     /// Hides the announced size, because readers would allocate whatever a server claims.
     fn size_hint(&self) -> SizeHint {
         SizeHint::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_is_sent_as_it_is_signed() {
+        let (_, host) = Origin::of(&Uri::from_static("http://MinIO.Example:9000/b")).unwrap();
+        assert_eq!(host, "minio.example:9000");
     }
 }
