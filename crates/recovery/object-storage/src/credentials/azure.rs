@@ -210,7 +210,15 @@ fn setting<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
-/// Parses an account key in Base64, a SAS token, or a connection string that contains either.
+/// Removes the name of a variable and the quotes from a secret that was copied from a script.
+fn bare(text: &str) -> &str {
+    let text = text.trim().trim_start_matches("export ");
+    let assigned = text.split_once('=').filter(|(name, _)| name.starts_with("AZURE_"));
+    assigned.map_or(text, |(_, value)| value).trim_matches(['"', '\'', ' '])
+}
+
+/// Parses an account key in Base64, a SAS token or its URL, or a connection string that contains a
+/// key or a token.
 fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
     let is_repeated = |name: &str| text.to_ascii_lowercase().matches(name).count() > 1;
     if is_repeated("accountkey=") || is_repeated("sharedaccesssignature=") {
@@ -219,7 +227,7 @@ fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
         )));
     }
     let secret = setting(text, "AccountKey").or(setting(text, "SharedAccessSignature"));
-    let text = for_header(secret.unwrap_or(text), what)?;
+    let text = for_header(bare(secret.unwrap_or(text)), what)?;
     let bad = || {
         Failure::Keys(format!(
             "{what} is not a valid storage account key, SAS token or connection string"
@@ -227,7 +235,13 @@ fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
     };
     // A key can end with `sig==`, but only a SAS token has a parameter of that name.
     if text.split(['?', '&']).any(|parameter| parameter.starts_with("sig=")) {
-        let pairs = split_sas(&text).map_err(|_| bad())?;
+        let query = text.split_once('?').map_or(&*text, |(_url, query)| query);
+        let pairs = split_sas(query).map_err(|_| bad())?;
+        // Any other text would be sent to the server as a part of the token.
+        let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        if !pairs.iter().all(|(name, _)| is_name(name)) {
+            return Err(bad());
+        }
         return Ok(AzureCredential::SASToken(pairs));
     }
     Ok(AzureCredential::AccessKey(AzureAccessKey::try_new(&text).map_err(|_| bad())?))
@@ -236,6 +250,24 @@ fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_parameters_of_a_sas_token_are_sent() {
+        let pairs = [("sv", "1"), ("sig", "x=")].map(|(name, value)| (name.into(), value.into()));
+        for text in [
+            "?sv=1&sig=x%3D\n",
+            "\"sv=1&sig=x%3D\"\n",
+            "https://a.blob.core.windows.net/b?sv=1&sig=x%3D",
+            "AZURE_STORAGE_SAS_TOKEN=sv=1&sig=x%3D",
+            "export AZURE_STORAGE_SAS_TOKEN='?sv=1&sig=x%3D'",
+            "\"BlobEndpoint=https://a/;SharedAccessSignature=sv=1&sig=x%3D\"",
+        ] {
+            let token = credential(text, "the file").unwrap();
+            assert_eq!(token, AzureCredential::SASToken(pairs.to_vec()), "{text}");
+        }
+        let error = credential("token: sv=1&sig=x", "the file").unwrap_err().to_string();
+        assert!(error.contains("is not a valid"), "{error}");
+    }
 
     #[test]
     fn a_second_connection_string_is_refused() {
