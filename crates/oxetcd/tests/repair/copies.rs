@@ -255,6 +255,25 @@ fn a_write_that_depends_on_a_corrupt_value_is_refused_until_that_is_overwritten(
 }
 
 #[test]
+fn a_write_that_depends_on_a_value_with_a_corrupt_piece_is_refused() {
+    let mut member = single(&["--backend-compression=false"]);
+    let half = "x".repeat(20_000);
+    eventually(&member, &format!("etcdctl put k {half}<OLD>{half}"), "OK");
+    eventually(&member, "etcdctl put z last", "OK");
+    member.terminate();
+    check(&member, "etcdutl defrag --data-dir data", true, "");
+    let mut file = fs::read(member.path(BACKEND)).unwrap();
+    let at = file.windows(5).position(|bytes| bytes == b"<OLD>").unwrap();
+    file[at] ^= 1;
+    fs::write(member.path(BACKEND), file).unwrap();
+
+    member.restart();
+    eventually(&member, "etcdctl get a", "<FIRST>");
+    check_dependent_writes_fail(&member, "k");
+    check(&member, "etcdctl put k <NEW>", true, "OK");
+}
+
+#[test]
 fn a_corrupt_last_leaf_of_the_pieces_blocks_only_large_values() {
     let mut member = single(&["--backend-compression=false"]);
     let put = format!("etcdctl put large {}", "x".repeat(20_000));

@@ -266,14 +266,16 @@ impl Estimate<'_> {
         if self.lookups > LOOKUPS_MAX || self.lookup_bytes > LOOKUP_BYTES_MAX {
             return self.member.limits.request_bytes_max;
         }
-        let bytes = self.look_up(key);
-        self.lookup_bytes += bytes;
-        bytes
+        self.look_up(key)
     }
 
     fn look_up(&mut self, key: &Bytes) -> usize {
         let query = RangeQuery::new(KeyRange::Single(key.clone()));
-        let mut meter = Meter::measure(usize::MAX);
+        // The size of a large value is known without its pieces, but not whether they are intact.
+        let mut meter = match self.lookup_bytes > LOOKUP_BYTES_MAX {
+            true => Meter::measure(usize::MAX),
+            false => Meter::up_to(usize::MAX),
+        };
         if !self.may_wait {
             meter = meter.without_waiting();
         }
@@ -281,6 +283,7 @@ impl Estimate<'_> {
         let read = self.member.shared.store.range_within(&query, &mut meter);
         self.is_corrupt |= matches!(read, Err(ReadError::Storage(error)) if error.is_corruption());
         self.demand.missing.extend(meter.take_missing());
+        self.lookup_bytes += meter.peak;
         meter.peak
     }
 
