@@ -81,6 +81,10 @@ impl Chore {
                 self.fs.remove(&self.snap_dir.join(name))?;
                 purged.snapshots += 1;
             }
+            // After a power loss, a deleted file could return with blocks that were reused.
+            if purged.snapshots > 0 {
+                self.fs.sync_dir(&self.snap_dir)?;
+            }
         }
         if let Some(segments) = segments {
             purged.segments = segments.run_gradually(may_wait)?;

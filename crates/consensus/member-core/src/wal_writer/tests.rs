@@ -178,6 +178,23 @@ fn a_purge_keeps_the_recorded_file_beside_a_newer_one_without_a_record() {
 }
 
 #[test]
+fn a_purged_snapshot_file_does_not_return_after_a_power_loss() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
+    for (ready, index) in [(1, 1), (2, 2)] {
+        run(
+            &mut log,
+            &fs,
+            vec![save(ready, index..=index), WalJob::RecordSnapshot(snapshot(index))],
+        );
+        run_chores(&mut log, &fs);
+    }
+    for seed in 0..20 {
+        assert_eq!(snapshot_files(&fs.crash_clone(seed)), [file_name(2)]);
+    }
+}
+
+#[test]
 fn a_shrunk_wal_is_purged_before_its_next_write_but_not_beside_a_running_chore() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 5, snapshots: 5 });
