@@ -7,10 +7,19 @@ groups:
     rules:
       - alert: EtcdMemberCondition
         # This has no list of codes, so it also covers the conditions that a later release adds.
-        expr: oxetcd_conditions{job=~".*etcd.*", level=~"warning|critical"} > 0
+        expr: oxetcd_conditions{job=~".*etcd.*", level="warning"} > 0
         for: 5m
         labels:
-          severity: "{{ $labels.level }}"
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has the condition {{ $labels.code }}. Run `etcdctl doctor` for the evidence and the remedy."
+          runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#conditions"
+      - alert: EtcdMemberCriticalCondition
+        # kube-prometheus mutes warnings while a critical alert of the same name fires.
+        expr: oxetcd_conditions{job=~".*etcd.*", level="critical"} > 0
+        for: 5m
+        labels:
+          severity: critical
         annotations:
           summary: "{{ $labels.instance }} has the condition {{ $labels.code }}. Run `etcdctl doctor` for the evidence and the remedy."
           runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#conditions"

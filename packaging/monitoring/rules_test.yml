@@ -368,13 +368,16 @@ tests:
       - {series: 'oxetcd_conditions{job="etcd", instance="a", code="disk-full", level="critical"}', values: 1+0x9 stale}
       - {series: 'oxetcd_conditions{job="etcd", instance="a", code="from-a-later-release", level="warning"}', values: 1 2+0x8 stale}
     alert_rule_test:
-      - alertname: EtcdMemberCondition
+      - alertname: EtcdMemberCriticalCondition
         eval_time: 5m
         exp_alerts:
           - exp_labels: {job: etcd, instance: a, code: disk-full, level: critical, severity: critical}
             exp_annotations:
               summary: "a has the condition disk-full. Run `etcdctl doctor` for the evidence and the remedy."
               runbook: "/usr/share/doc/oxetcd/docs/operate/monitoring.md#conditions"
+      - alertname: EtcdMemberCondition
+        eval_time: 5m
+        exp_alerts:
           - exp_labels: {job: etcd, instance: a, code: from-a-later-release, level: warning, severity: warning}
             exp_annotations:
               summary: "a has the condition from-a-later-release. Run `etcdctl doctor` for the evidence and the remedy."
