@@ -17,9 +17,7 @@ pub(super) struct Freed {
 /// Returns the pages that the last commit freed, from the newest record of the free list. The
 /// caller must block commits. Returns `None` if the file does not have the expected layout.
 pub(super) fn freed_by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
-    let metas = [0, 1].map(|number| Page::read(file, page_bytes, number));
-    let metas = metas.into_iter().flatten().filter_map(|page| page.meta());
-    let (commit, root) = metas.max()?;
+    let (commit, root) = newest_meta(file, page_bytes)?;
     let nothing = Some(Freed { commit, pages: 0 });
     if root == NO_PAGE {
         return nothing;
@@ -38,6 +36,16 @@ pub(super) fn freed_by_last_commit(file: &File, page_bytes: usize) -> Option<Fre
         pages = Page::read(file, page_bytes, pages)?.u64(HEADER)?;
     }
     Some(Freed { commit, pages })
+}
+
+/// Returns the number of the last commit that has an intact meta page.
+pub(super) fn last_commit(file: &File, page_bytes: usize) -> Option<u64> {
+    newest_meta(file, page_bytes).map(|(commit, _)| commit)
+}
+
+fn newest_meta(file: &File, page_bytes: usize) -> Option<(u64, u64)> {
+    let metas = [0, 1].map(|number| Page::read(file, page_bytes, number));
+    metas.into_iter().flatten().filter_map(|page| page.meta()).max()
 }
 
 fn last_leaf(file: &File, page_bytes: usize, root: u64) -> Option<Page> {

@@ -6,7 +6,7 @@ mod model;
 mod sample;
 mod sweep;
 
-use std::{fs, ops::ControlFlow};
+use std::{fs, ops::ControlFlow, os::unix::fs::FileExt};
 
 use api::ids::{RaftIndex, Revision, Term};
 use bytes::Bytes;
@@ -57,6 +57,16 @@ fn a_file_that_was_overwritten_in_place_is_neither_read_nor_changed() {
         drop(backend);
         assert!(fs::read(&file).unwrap() == copy);
     }
+}
+
+#[test]
+fn garbage_in_the_older_meta_page_stops_no_commit() {
+    let (_dir, backend) = empty();
+    let file = backend.file();
+    let older = (file.env.info().last_txn_id + 1) % 2;
+    let data = fs::File::options().write(true).open(file.place.file()).unwrap();
+    data.write_all_at(&[0x5a; 512], (older * file.env.stat().page_size as usize) as u64).unwrap();
+    backend.commit(&crate::schema::meta::put_consistent(RaftIndex(1), Term(2))).unwrap();
 }
 
 pub(super) fn revision(main: i64) -> Bytes {

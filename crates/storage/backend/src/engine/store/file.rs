@@ -31,7 +31,7 @@ use crate::{
         page_size,
         pages::Outline,
         place::Place,
-        readers,
+        raw, readers,
         seal::{Seals, UnsealedUpTo},
     },
 };
@@ -217,7 +217,11 @@ impl DataFile {
     /// holds the map.
     pub(super) fn check_own(&self, expected: fn(usize, usize) -> bool) -> Result<(), Error> {
         let own = self.last_commit.load(Ordering::Acquire);
-        match expected(self.env.info().last_txn_id, own) {
+        // LMDB also believes a corrupt meta page, which the next commit would replace.
+        let of_intact = || raw::last_commit(&self.data, self.page_bytes);
+        match expected(self.env.info().last_txn_id, own)
+            || of_intact().is_some_and(|found| expected(found as usize, own))
+        {
             true => Ok(()),
             false => Err(Error::Overwritten(self.place.file())),
         }
