@@ -83,6 +83,8 @@ pub(super) fn recover(
     let saved = snapshot_at(&**fs, &snap_dir, &at);
     seed_v2(settings, &*backend, saved.as_ref(), &mut machine, &log.outline)?;
 
+    // This is the last step that can refuse the start, so it precedes a forced change.
+    let reversible = reversible::open(settings, &*backend, &log.outline)?;
     if let Some(forced) = forced {
         force::make_alone(member, forced, &mut hard_state, &mut entries, &mut wal)?;
     }
@@ -101,7 +103,7 @@ pub(super) fn recover(
     let recorded = RaftIndex(at.index);
     let snapshot = (log.start.0, log.start.1, conf_state);
     Ok(Parts {
-        reversible: reversible::open(settings, &*backend, &log.outline)?,
+        reversible,
         member,
         cluster,
         backend,
@@ -313,7 +315,7 @@ fn check_covered(backend: &dyn Backend, dir: &datadir::DataDir, newest: u64) -> 
         let path = dir.backend_file();
         let remedy = dir.rebuild_advice();
         if applied == 0 {
-            // This start has created an empty backend, at a path that the member may never have had.
+            // This start has created an empty backend, which is not the missing file.
             let path =
                 if dir.is_reversible() { path } else { dir.snap().join(backend::home::DB_NAME) };
             bail!("database file ({}) of the backend is missing; {remedy}", path.display());
