@@ -229,7 +229,7 @@ fn a_member_that_has_found_a_corrupt_row_is_unhealthy() {
     eventually(&member, "etcdctl put z last", "OK");
     eventually(&member, "etcdctl endpoint health", "is healthy");
     member.terminate();
-    corrupt(&member, BACKEND, "<VALUE>");
+    corrupt(&member, DB, "<VALUE>");
 
     member.restart();
     check(&member, "etcdctl get k", false, "corrupt");

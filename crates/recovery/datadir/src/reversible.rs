@@ -103,8 +103,8 @@ impl DataDir {
 
     /// Sets the backend aside if etcd has run since it was written, which leaves the same files as
     /// an export. If the cluster was recovered without this member, renames etcd's older database
-    /// instead, because etcd ignores the fence and would bring the old cluster back. A manager would
-    /// delete the directory then, so under one the file stays.
+    /// instead, because etcd ignores the fence and would bring the old cluster back. A manager
+    /// would delete the directory then, so under one the file stays.
     pub fn drop_outdated_database(&self) -> Result<()> {
         self.drop_outdated(false)
     }

@@ -1,9 +1,9 @@
 //! Where a member's backend is in `member/snap`, and how it moves.
 //!
-//! Operators and their tools copy, replace and delete `db` as they would etcd's, so that file is the
-//! backend. Only while `db` is a database for etcd does the backend wait in the directory `oxetcd`.
-//! A new backend is built there too. The directory that has the file is the backend's *home*, and
-//! holds its lock and its temporary files.
+//! Operators and their tools copy, replace and delete `db` as they would etcd's, so that file is
+//! the backend. Only while `db` is a database for etcd does the backend wait in the directory
+//! `oxetcd`. A new backend is built there too. The directory that has the file is the backend's
+//! *home*, and holds its lock and its temporary files.
 //!
 //! **Invariant:** a move is one rename, and the next start looks in both places. The directory that
 //! it leaves is cleared only once the rename is durable.

@@ -63,8 +63,8 @@ pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
     })
 }
 
-/// Returns the backend's home if `path` is the older database that a reversible member keeps for etcd, the
-/// placeholder, or the empty database that a failed start of etcd has left.
+/// Returns the backend's home if `path` is the older database that a reversible member keeps for
+/// etcd, the placeholder, or the empty database that a failed start of etcd has left.
 pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
     let dir = DataDir::new(&data_dir_of(path)?, None);
     let is_db = path.canonicalize().ok()? == dir.snap().join(DB_NAME).canonicalize().ok()?;

@@ -128,8 +128,9 @@ fn of_two_recovered_clusters_the_later_one_stops_and_can_overrule_the_other() ->
         for slot in [0, 1] {
             expect(etcdutl(cluster, "recover --yes", &[slot], "")?, true, &["Recovered"])?;
         }
-        // The earlier one wins only if it has served.
+        // The earlier one wins only if it has been written to.
         cluster.restart(0).await?;
+        cluster.put_patiently(0, "other", "on the first").await?;
         cluster.member(0).terminate().await?;
         cluster.restart(1).await?;
         cluster.put_patiently(1, "only", "on the second").await?;

@@ -2,9 +2,9 @@
 //!
 //! etcd's tool writes the same IDs and first entries as a founding, so Raft sees matching logs and
 //! sends no snapshot. Only the revisions show the difference. Ours [changes the
-//! IDs](crate::rules::restored), but a majority of empty members would then serve without that peer.
-//! An empty member is checked before its first publication, so it has never served, and one peer
-//! can stop it.
+//! IDs](crate::rules::restored), but a majority of empty members would then serve without that
+//! peer. An empty member is checked before its first publication, so it has never served, and one
+//! peer can stop it.
 
 use api::ids::{MemberId, RaftIndex};
 use apply::Shared;
