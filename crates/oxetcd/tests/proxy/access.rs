@@ -121,10 +121,13 @@ async fn a_watch_of_the_v2_api_ends_when_its_user_is_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_outlasts_a_new_password_only_if_its_client_can_log_in() {
-    let (_member, root, user) = with_user(&[]).await;
+    let (member, root, user) = with_user(&[]).await;
+    let proxy = proxy_of(&member.address(), &[]);
     let mut watcher = user.watch(watch_key("a", 0)).await;
+    let mut proxied = user_of(&proxy, "u").await.watch(watch_key("a", 0)).await;
     set_password(&root, "u", "pw").await;
     assert_eq!(error_after_put(&root, &mut watcher).await, None);
+    assert_eq!(receive(&mut proxied).await.events.len(), 1);
 
     set_password(&root, "u", "new").await;
     let error = error_after_put(&root, &mut watcher).await.unwrap();

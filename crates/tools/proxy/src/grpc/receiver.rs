@@ -32,6 +32,8 @@ pub(crate) struct Outlet {
     capacity: Arc<Semaphore>,
     /// Notified when the stream must be closed because its client does not read.
     pub(crate) overrun: Notify,
+    /// Notified when the stream must be closed because its client has to log in again.
+    pub(crate) logged_out: Notify,
     /// Notified when an upstream watch that feeds this stream has advanced.
     pub(crate) advanced: Notify,
 }
@@ -41,8 +43,9 @@ impl Outlet {
         let (queue, responses) = mpsc::channel(QUEUE);
         let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));
         let overrun = Notify::new();
+        let logged_out = Notify::new();
         let advanced = Notify::new();
-        (Arc::new(Outlet { stream, queue, capacity, overrun, advanced }), responses)
+        (Arc::new(Outlet { stream, queue, capacity, overrun, logged_out, advanced }), responses)
     }
 
     /// Queues a response, or returns it if the queue is full. It is discarded if the client has

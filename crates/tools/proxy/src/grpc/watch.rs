@@ -90,6 +90,10 @@ impl Served {
                 Some(Status::unavailable("the proxy closed the watch stream because the client did \
                     not read its responses in time"))
             }
+            () = outlet.logged_out.notified() => {
+                Some(Status::unavailable("the proxy closed the watch stream because its client has \
+                    to log in again"))
+            }
             () = end.closed() => None,
         };
         for (id, watched) in std::mem::take(&mut self.watchers) {

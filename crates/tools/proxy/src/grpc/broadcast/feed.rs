@@ -42,6 +42,14 @@ enum Next {
     End,
 }
 
+/// Returns whether a member has refused to resume a watch for its token, or the lack of one.
+fn needs_login(failure: &client::error::Error) -> bool {
+    let text = failure.to_string();
+    [Etcd::InvalidAuthToken, Etcd::AuthOldRevision, Etcd::UserEmpty]
+        .iter()
+        .any(|error| text.ends_with(error.message()))
+}
+
 impl Feed {
     /// Runs the upstream watch until it is canceled or no longer needed. If it requires a leader
     /// and its member has none, it moves to the next member. If no member has one, the clients'
@@ -70,6 +78,9 @@ impl Feed {
             if response.failure.as_ref().is_some_and(|failure| failure.is(Etcd::NoLeader)) {
                 return Continue(());
             }
+            if *is_created && response.failure.as_ref().is_some_and(needs_login) {
+                return self.log_out();
+            }
             let mut shared = self.share(response);
             // A refusal is a response that both creates and cancels.
             shared.created = shared.canceled && !*is_created;
@@ -79,6 +90,16 @@ impl Feed {
 
         let reason = "the watch was canceled by the server".to_owned();
         self.deliver(Shared { header, canceled: true, reason, ..Shared::default() }).await?;
+        Break(())
+    }
+
+    /// Closes the streams of all watchers. A client then logs in and resumes its watches, whereas
+    /// it would give up a watch that is canceled.
+    fn log_out(&self) -> ControlFlow<()> {
+        let broadcast = self.broadcasts.registry.lock().remove(&self.watched, self.number);
+        for receiver in broadcast.into_iter().flat_map(|it| it.receivers) {
+            receiver.outlet.logged_out.notify_one();
+        }
         Break(())
     }
 
