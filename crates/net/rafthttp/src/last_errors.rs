@@ -144,15 +144,6 @@ impl Transport {
         }
     }
 
-    /// Returns whether a peer is disconnected, and its port has refused the last connection.
-    pub fn is_gone(&self, id: MemberId) -> bool {
-        let is_refused = |last: &LastError| matches!(last.cause, Some(Cause::Refused));
-        let Some(peer) = self.peer(id).filter(|_| self.active_since(id).is_none()) else {
-            return false;
-        };
-        peer.pipe.status.dial_error.lock().as_ref().is_some_and(is_refused)
-    }
-
     /// Returns the last error of each direction that has not worked since.
     pub async fn peer_errors(&self) -> Vec<PeerError> {
         let config = &self.shared.config;
