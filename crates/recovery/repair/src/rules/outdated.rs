@@ -6,13 +6,12 @@
 //! the witness's cluster takes it for its own member, and several voters never do.
 
 use api::{
-    etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Entry, EntryType},
 };
+use apply::{Payload, RequestKind};
 use membership::Membership;
 use mutants::{Mutant, is_on};
-use prost::Message;
 
 use crate::{
     reports::{Activity, Fault, MemberReport, Peer},
@@ -189,7 +188,7 @@ pub(crate) fn of_duplicate(
     Some(Evidence::new(Kind::Duplicate, original, witness, text))
 }
 
-/// Returns whether `own` is a survivor whose keys no client has changed since its recovery.
+/// Returns whether `own` is a survivor whose data no client has changed since its recovery.
 /// `entries` are the end of its Raft log, and include all that `own.revision` does not reflect.
 ///
 /// The revision counts only if the log does not reach back to the recovery, because it also rises
@@ -199,13 +198,35 @@ pub fn is_unwritten(own: &MemberReport, entries: &[Entry]) -> bool {
     let snapshot = recovery.point.index.next();
     let has_whole_log = own.unused_recovery().is_some()
         || entries.first().is_some_and(|first| RaftIndex(first.index) == snapshot.next());
-    (has_whole_log || own.is_at_start_revision()) && !entries.iter().any(may_change_keys)
+    (has_whole_log || own.is_at_start_revision()) && !entries.iter().any(may_change_data)
 }
 
-fn may_change_keys(entry: &Entry) -> bool {
-    entry.r#type == EntryType::EntryNormal as i32
-        && InternalRaftRequest::decode(entry.data.clone())
-            .is_ok_and(|it| it.put.is_some() || it.delete_range.is_some() || it.txn.is_some())
+/// Returns whether an entry may have changed keys of either API, users or roles.
+fn may_change_data(entry: &Entry) -> bool {
+    use RequestKind::*;
+    match Payload::decode(entry) {
+        // Members write below `/0`.
+        Ok(Payload::V2(request)) => {
+            !request.path.starts_with(b"/0") && !matches!(&request.method[..], b"SYNC" | b"QGET")
+        }
+        Ok(Payload::Request(request)) => matches!(
+            RequestKind::of(&request),
+            Put | DeleteRange
+                | Txn
+                | AuthEnable
+                | AuthDisable
+                | AuthUserAdd
+                | AuthUserDelete
+                | AuthUserChangePassword
+                | AuthUserGrantRole
+                | AuthUserRevokeRole
+                | AuthRoleAdd
+                | AuthRoleDelete
+                | AuthRoleGrantPermission
+                | AuthRoleRevokePermission
+        ),
+        _ => false,
+    }
 }
 
 /// Returns whether the cluster of `other` has done without the recovery of the sole voter `own`,

@@ -93,6 +93,9 @@ fn elections_and_expired_leases_are_no_writes() {
     assert!(is_unwritten(&survivor(0), &[]));
     assert!(is_unwritten(&at(8), &[election.clone(), expiry.clone()]));
     assert!(!is_unwritten(&at(7), &[election, put]), "the backend lacks the write");
+    let auth_user_delete = Some(Default::default());
+    let revocation = entry(2, InternalRaftRequest { auth_user_delete, ..Default::default() });
+    assert!(!is_unwritten(&at(7), &[revocation]));
     // A snapshot has replaced the first entries.
     assert!(is_unwritten(&at(7), &[]));
     assert!(!is_unwritten(&at(8), &[expiry]));
