@@ -118,6 +118,8 @@ impl Shipper {
             Call::Verify => {
                 pauses = (self.cx.settings.verify_first_ms, self.cx.settings.verify_every_ms);
                 self.upkeep.verified(&mut self.cx, false);
+                // Only a complete listing shows that an old segment is lost.
+                self.cx.schedule.audit_at_ms = self.cx.now_ms;
                 // A new full backup depends on nothing that is stored.
                 self.full_backups.is_wanted = true;
             }
