@@ -142,7 +142,10 @@ fn of_two_recovered_clusters_the_later_one_stops_and_can_overrule_the_other() ->
 
         expect(follow(cluster, &error, "--overrule")?, true, &["Recovered"])?;
         cluster.member(1).start()?;
-        cluster.wait_logged(0, "has been fenced").await?;
+        // Its own write keeps it from rejoining by itself.
+        exits(cluster, 0, &["write that the recovered cluster lacks"]).await?;
+        cluster.member(0).wipe()?;
+        cluster.member(0).start()?;
         wait_for_voters(cluster, 1, 2).await?;
         cluster.member(2).start()?;
         wait_for_voters(cluster, 1, 3).await?;
