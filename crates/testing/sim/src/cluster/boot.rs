@@ -68,6 +68,8 @@ impl Live {
         let tuning = identity.tuning.clone();
         let faults = FaultFs::new(Arc::new(disk.fs.clone()));
         let fs: Arc<dyn Fs> = Arc::new(faults.clone());
+        // As in a real start, this precedes the WAL, whose own syncs it would otherwise replace.
+        home::start(&disk.fs, tuning.is_reversible, seed)?;
         let exists = Wal::exists(&*fs, &wal_dir())?;
         if !exists {
             let metadata =
@@ -80,7 +82,6 @@ impl Live {
         }
 
         received::remove_temporary(&*fs, &snap_dir())?;
-        home::start(&disk.fs, tuning.is_reversible, seed)?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshots = Wal::newest_snapshots(&*fs, &wal_dir())?;
         let snapshot = snapshots.last().cloned().ok_or(wal::Error::SnapshotNotFound)?;
