@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-rust=1.95.0
+rust=1.100.1
 auditable=0.7.7
 syft=1.44.0
 # The last number of the image's tag. Raise it with each release, because kubeadm upgrades only to a

@@ -33,11 +33,11 @@ jobs:
       - uses: ./.github/actions/cache
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: 1.26.8
+          go-version: 1.27.5
           cache-dependency-path: tests/go.sum
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 20.20.2
+          node-version: 26.15.1
       - run: .ci/run
       - run: .ci/run etcd-3.6 etcd-3.7
       # The other findings appear without a commit and name no defect, so the nightly run reports them.

@@ -34,12 +34,12 @@ jobs:
       - if: contains(fromJSON('["torture", "runbooks", "drills", "failures", "distance", "crowd", "growth", "disks", "upstream", "large", "clients", "libraries", "examples", "patroni"]'), matrix.part)
         uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: 1.26.8
+          go-version: 1.27.5
           cache: false
       - if: matrix.part == 'clients' || matrix.part == 'libraries'
         uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 20.20.2
+          node-version: 26.15.1
       # The release is built without a cache, as it is for a tag.
       - if: matrix.part != 'release'
         uses: ./.github/actions/cache

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the tests in a browser need, unless it is there: the pinned npm packages and, as root
-# on Debian, Chromium. Needs Node.js 20. CHROMIUM names another browser executable.
+# on Debian, Chromium. Needs Node.js 26. CHROMIUM names another browser executable.
 set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")"
 

@@ -1,15 +1,11 @@
 #!/usr/bin/env bash
-# Downloads the client libraries that lint.sh needs, unless they are there. Needs Go and Python. On
-# Debian, root gets Maven installed.
+# Downloads the client libraries that lint.sh needs, unless they are there. Needs Go, Python,
+# JDK 25 and Maven.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 libraries=$PWD/target/peers/examples
 pins=(examples/python/requirements.txt examples/java/pom.xml tests/constraints.txt)
 
-if ! command -v mvn >/dev/null; then
-  apt-get -qq update
-  apt-get -qq install -y maven default-jdk-headless >/dev/null
-fi
 go -C examples/go mod download
 
 installed=$(python3 --version && cat "${pins[@]}")

@@ -8,13 +8,16 @@ runs:
       with:
         micromamba-version: 2.9.0-0
         init-shell: none
-    - name: Install Python and Rust's linters, and prepare kernel modules and devices
+    - name: Install Rust, Python and Java, and prepare kernel modules and devices
       shell: bash
       run: |
         git config --global --add safe.directory "$PWD"
         apt-get -qq update
-        apt-get -qq install -y --no-install-recommends jq kmod python3-pip python3-venv zstd
-        rustup component add clippy rustfmt
+        apt-get -qq install -y --no-install-recommends jq kmod zstd
+        rustup toolchain install 1.100.1 --profile minimal --component clippy,rustfmt
+        rustup default 1.100.1
+        micromamba create -q -y -c conda-forge -p /opt/languages python=3.15.1 pip openjdk=25.0.2 maven=3.9.16
+        echo /opt/languages/bin >>"$GITHUB_PATH"
         modprobe --all br_netfilter btrfs
         # A container gets only the device files that exist when it starts.
         for n in $(seq 0 63); do [ -e "/dev/loop$n" ] || mknod "/dev/loop$n" b 7 "$n"; done

@@ -19,19 +19,29 @@ macro_rules! id {
 
 id!(
     /// The ID of a member, displayed in hex.
-    MemberId(u64), "{:x}");
+    MemberId(u64),
+    "{:x}"
+);
 id!(
     /// The ID of a cluster, displayed in hex.
-    ClusterId(u64), "{:x}");
+    ClusterId(u64),
+    "{:x}"
+);
 id!(
     /// The ID of a lease, which may be negative. It is displayed as 16 hex digits.
-    LeaseId(i64), "{:016x}");
+    LeaseId(i64),
+    "{:016x}"
+);
 id!(
     /// A position in the Raft log. The first entry has the index 1.
-    RaftIndex(u64), "{}");
+    RaftIndex(u64),
+    "{}"
+);
 id!(
     /// A Raft term (section 5.1 of the Raft paper).
-    Term(u64), "{}");
+    Term(u64),
+    "{}"
+);
 
 impl ClusterId {
     /// Returns whether the IDs differ, but end in the same three hex digits. A restore of several

@@ -40,37 +40,61 @@ macro_rules! package {
 
 package!(
     /// Users, roles and permissions.
-    authpb, "authpb.rs");
+    authpb,
+    "authpb.rs"
+);
 package!(
     /// The client API and `InternalRaftRequest`, the payload of raft entries.
-    etcdserverpb, "etcdserverpb.rs");
+    etcdserverpb,
+    "etcdserverpb.rs"
+);
 package!(
     /// The standard gRPC health service.
-    health, "grpc.health.v1.rs");
+    health,
+    "grpc.health.v1.rs"
+);
 package!(
     /// Stored leases and peer lease queries.
-    leasepb, "leasepb.rs");
+    leasepb,
+    "leasepb.rs"
+);
 package!(
     /// Membership changes carried by raft.
-    membershippb, "membershippb.rs");
+    membershippb,
+    "membershippb.rs"
+);
 package!(
     /// Watch events. Key-values are [`kv::RawKeyValue`] and [`kv::KeyValue`].
-    mvccpb, "mvccpb.rs");
+    mvccpb,
+    "mvccpb.rs"
+);
 package!(
     /// oxetcd's extensions to etcd's API: backups, inspection, the autopilot and usage reports.
-    oxetcdpb, "oxetcdpb.rs");
+    oxetcdpb,
+    "oxetcdpb.rs"
+);
 package!(
     /// etcd's Raft entries, states and messages, which differ from those of raft-rs.
-    raftpb, "raftpb.rs");
+    raftpb,
+    "raftpb.rs"
+);
 package!(
     /// The frame of a `.snap` file.
-    snappb, "snappb.rs");
+    snappb,
+    "snappb.rs"
+);
 package!(
     /// The election service.
-    v3electionpb, "v3electionpb.rs");
+    v3electionpb,
+    "v3electionpb.rs"
+);
 package!(
     /// The lock service.
-    v3lockpb, "v3lockpb.rs");
+    v3lockpb,
+    "v3lockpb.rs"
+);
 package!(
     /// Write-ahead log records.
-    walpb, "walpb.rs");
+    walpb,
+    "walpb.rs"
+);

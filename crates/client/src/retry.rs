@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use tonic::Code;
 
 use crate::{channel::is_not_sent, error::Error};

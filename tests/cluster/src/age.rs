@@ -4,7 +4,7 @@
 //! key. The rest are the puts and tombstones of keys that have existed for a moment.
 
 use anyhow::{Context, Result};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::task::JoinSet;
 
 use crate::{

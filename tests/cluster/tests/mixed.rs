@@ -11,7 +11,7 @@ use cluster::{
     measure,
     requests::{delete, delete_request, put_op, put_request, success},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// The slot of the oxetcd member.
 const OURS: usize = 2;

@@ -13,7 +13,7 @@ use conformance::{
     wire,
 };
 use prost::Message;
-use rand::{Rng, RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use tonic::Code;
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use conformance::{
     durability::{Writer, verify},
     member::Member,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 const ROUNDS: usize = 20;
 const CONNECTIONS: usize = 4;

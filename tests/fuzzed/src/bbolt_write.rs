@@ -12,7 +12,7 @@ type Content = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
 pub fn run(input: &[u8]) {
     let mut content = Content::new();
     let mut total = 0;
-    for (number, entry) in input.chunks_exact(3).enumerate() {
+    for (number, entry) in input.as_chunks::<3>().0.iter().enumerate() {
         let bucket = entry[0] & 3;
         let key = usize::from(entry[1]);
         let value = usize::from(entry[2]);

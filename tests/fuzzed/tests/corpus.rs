@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, env, fs, path::Path};
 
 use fuzzed::{TARGETS, backup_listing, backup_segment, certificate, checkpoint};
-use rand::{RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 /// A run of random inputs stops after this many failures.
 const FAILURES_MAX: usize = 20;

@@ -256,6 +256,6 @@ pub fn flag_without_dashes<R>(invocation: &Invocation<R>) -> Option<String> {
     let text = words.join("-");
     let name = text.split('=').next().unwrap_or(&text);
     let flag = invocation.flags.find(name)?;
-    Some(format!("{:?} is ignored: did you mean --{text}?", words.join(" ")))
-        .filter(|_| flag.name != "help")
+    (flag.name != "help")
+        .then(|| format!("{:?} is ignored: did you mean --{text}?", words.join(" ")))
 }

@@ -23,7 +23,7 @@ pub fn as_utf8<'a>(mut input: Box<dyn BufRead + 'a>) -> io::Result<Box<dyn BufRe
     };
     let mut bytes = Vec::new();
     input.read_to_end(&mut bytes)?;
-    let units = bytes[LITTLE.len()..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+    let units = bytes[LITTLE.len()..].as_chunks().0.iter().map(|&pair| unit(pair));
     let text: Result<String, _> = char::decode_utf16(units).collect();
     let text = text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     Ok(Box::new(Cursor::new(text.into_bytes())))

@@ -83,13 +83,13 @@ impl LineFile {
 /// Returns whether a regular file ends in the middle of a line.
 fn ends_within_line(file: BorrowedFd<'_>) -> io::Result<bool> {
     let found = fs::fstat(file)?;
-    let mut last = [b'\n'];
+    let mut last = *b"\n";
     if FileType::from_raw_mode(found.st_mode).is_file() && found.st_size > 0 {
         // The file itself is open only for writing.
         let readable = File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
         readable.read_exact_at(&mut last, found.st_size as u64 - 1)?;
     }
-    Ok(last != [b'\n'])
+    Ok(last != *b"\n")
 }
 
 #[cfg(test)]

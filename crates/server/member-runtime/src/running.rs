@@ -21,7 +21,7 @@ use member_core::{
 };
 use membership::Member;
 use raft_node::{Node, Recovered};
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::Semaphore;
 use wal::Wal;
 

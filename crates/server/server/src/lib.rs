@@ -212,7 +212,7 @@ async fn signalled(terminate: &mut Signal, interrupt: &mut Signal) -> i32 {
 /// Exits without waiting for other threads, because a DNS lookup can take half a minute.
 fn leave(signal: i32) -> ! {
     logging::written();
-    exit_by_signal(signal);
+    let _success = exit_by_signal(signal);
     std::process::exit(0)
 }
 

@@ -254,7 +254,7 @@ mod tests {
         };
         let lines: Vec<&str> = include_str!("../testdata/searches.txt").lines().collect();
         let mut backwards = 0;
-        for case in lines.chunks_exact(3) {
+        for case in lines.as_chunks::<3>().0 {
             let held = ranges(case[0]).map(|(key, end)| Permission {
                 perm_type: Type::Read as i32,
                 key: key.into(),

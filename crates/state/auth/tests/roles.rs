@@ -34,7 +34,7 @@ fn permissions_with_one_start_are_kept_and_searched_as_in_etcd() {
     let lines: Vec<&str> = include_str!("../testdata/roles.txt").lines().collect();
     let words = |line: &'static str| line.split_whitespace().skip(1);
     assert!(lines.len() >= 4 * 40);
-    for case in lines.chunks_exact(4) {
+    for case in lines.as_chunks::<4>().0 {
         let ops = &mut Vec::new();
         let mut store = store(ops);
         for word in words(case[0]) {

@@ -7,7 +7,7 @@ use api::{
     ids::LeaseId,
 };
 use apply::Applied;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::{
     allowance::Allowance,

@@ -12,7 +12,7 @@ use member_core::fair::{
     memory::{Need, Usage, response_max, to_close},
     queue::{FairQueue, Sender},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// The simulated time of one seed.
 const DURATION: u64 = 3_000_000;

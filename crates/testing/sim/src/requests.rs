@@ -15,7 +15,7 @@ use api::{
     range::prefix_end,
 };
 use bytes::Bytes;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use crate::shape::{self, Shape};
 

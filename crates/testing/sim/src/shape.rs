@@ -7,7 +7,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use thresholds::Kind;
 
 /// The keys that most requests use. All but the first and the last follow the stem of the run.

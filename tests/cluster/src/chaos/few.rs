@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use api::etcdserverpb as pb;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{fault::Fault, membership::Change, nemesis::Nemesis};
 use crate::cluster::{Cluster, READY_LIMIT};

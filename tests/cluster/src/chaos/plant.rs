@@ -4,7 +4,7 @@ use crate::history::{
     History,
     operations::{Consistency, Operation, Outcome, Response, StepResult, lease, watch},
 };
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 /// A server bug, as it would appear in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -10,7 +10,7 @@ use std::{
 use anyhow::Result;
 use api::etcdserverpb as pb;
 use bytes::Bytes;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 

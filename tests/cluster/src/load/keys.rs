@@ -6,7 +6,7 @@ use crate::history::operations::{
     Compare, Consistency, History, Relation, Request, Response, Step, StepResult, Target,
 };
 use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use tonic::{Status, metadata::MetadataValue};
 
 use super::{

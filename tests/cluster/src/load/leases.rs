@@ -11,7 +11,7 @@ use crate::history::operations::{
     lease::{Action, Kind, Record},
 };
 use api::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 use tonic::Status;
 
 use super::{Shared, keys::Client};

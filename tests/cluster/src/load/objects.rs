@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::history::operations::{History, Request, Step};
 use bytes::Bytes;
-use rand::{Rng, RngCore, rngs::SmallRng, seq::IndexedRandom};
+use rand::{Rng, RngExt, rngs::SmallRng, seq::IndexedRandom};
 use thresholds::Kind;
 
 use super::{Shared, keys::Client};

@@ -13,7 +13,7 @@ use crate::{
 };
 use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Status;

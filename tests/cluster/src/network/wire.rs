@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::Result;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{CLIENT, SLOTS};

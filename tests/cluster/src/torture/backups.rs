@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::history::History;
 use anyhow::{Context, Result, anyhow, ensure};
-use rand::Rng;
+use rand::RngExt;
 use serde_json::Value;
 
 use super::{

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 
 use super::run::{PATIENCE, Run};
 use crate::{binary::Kind, cluster::until, connection::Connection, ledger::Claim, measure::noise};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::history::History;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::etcdserverpb as pb;
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use super::{
     backups::Restored,

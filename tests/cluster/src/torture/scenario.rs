@@ -150,9 +150,9 @@ impl Scenario {
         let members = self.config.members;
         let configured = cluster.configured();
         // The member of a test restore does not count, because it gets no load.
-        for slot in 0..self.scratch() {
+        for (slot, binary) in plan.binaries[..self.scratch()].iter().enumerate() {
             let member = cluster.member(slot);
-            let kinds = [plan.binaries[slot].kind, member.binary.kind];
+            let kinds = [binary.kind, member.binary.kind];
             let has_stayed =
                 slot < members && configured.contains(&slot) && kinds == [Kind::Oxetcd; 2];
             let log = member.log();

@@ -7,7 +7,7 @@ use std::{fmt, str::FromStr};
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use crate::{
     age,

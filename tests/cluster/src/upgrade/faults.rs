@@ -3,7 +3,7 @@
 //! faults and a power loss of all members follow.
 
 use anyhow::{Context, Result, bail, ensure};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Run, STEP_PAUSE};
 use crate::{

@@ -7,13 +7,14 @@
 use std::{
     ffi::OsStr,
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
+    INodeNo, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
+    SecurityContext, SetAttr, WriteFlags,
 };
 
 use super::{
@@ -121,25 +122,16 @@ impl Filesystem for Mounted {
         &self,
         _: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
-        _handle: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        changes: SetAttr,
+        _: Option<FileHandle>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let changed = self.with(|tree| {
-            if let Some(mode) = mode {
-                tree.node_mut(ino.0)?.mode = mode;
+            if let Some(mode) = changes.mode {
+                tree.node_mut(ino.0)?.mode = mode.bits().into();
             }
-            if let Some(size) = size {
+            if let Some(size) = changes.size {
                 tree.resize(ino.0, size)?;
             }
             Mounted::attr(tree, ino.0)
@@ -155,11 +147,13 @@ impl Filesystem for Mounted {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
+        mode: Mode,
+        _umask: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        self.entry(reply, |tree| tree.create(parent.0, name, true, mode));
+        self.entry(reply, |tree| tree.create(parent.0, name, true, mode.bits().into()));
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -178,6 +172,7 @@ impl Filesystem for Mounted {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         if flags.contains(RenameFlags::RENAME_EXCHANGE) {
@@ -193,7 +188,14 @@ impl Filesystem for Mounted {
         self.empty(reply, |tree| tree.rename(from, to, replace));
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _: OpenFlags,
+        _kill_suid_gid: bool,
+        reply: ReplyOpen,
+    ) {
         let _gone = self.with(|tree| tree.node_mut(ino.0).map(|node| node.handles += 1));
         reply.opened(NO_HANDLE, FopenFlags::FOPEN_KEEP_CACHE);
     }
@@ -216,13 +218,16 @@ impl Filesystem for Mounted {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
-        _flags: i32,
+        mode: Mode,
+        _umask: Mode,
+        _: OpenFlags,
+        _kill_suid_gid: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let made = self.with(|tree| {
-            let ino = tree.create(parent.0, name, false, mode)?;
+            let ino = tree.create(parent.0, name, false, mode.bits().into())?;
             tree.node_mut(ino)?.handles += 1;
             tree.add_reference(ino);
             Mounted::attr(tree, ino)
@@ -322,16 +327,16 @@ impl Filesystem for Mounted {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         self.empty(reply, |tree| {
-            if mode & !libc::FALLOC_FL_KEEP_SIZE != 0 {
+            if !FallocateFlags::FALLOC_FL_KEEP_SIZE.contains(mode) {
                 return Err(libc::EOPNOTSUPP);
             }
             let wanted = offset.saturating_add(length);
             let now = tree.node(ino.0)?.size();
-            if mode & libc::FALLOC_FL_KEEP_SIZE != 0 || wanted <= now {
+            if mode.contains(FallocateFlags::FALLOC_FL_KEEP_SIZE) || wanted <= now {
                 return Ok(());
             }
             tree.resize(ino.0, wanted)

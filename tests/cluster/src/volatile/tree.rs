@@ -14,7 +14,7 @@ use std::{
     time::SystemTime,
 };
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use super::content::{Content, PAGE};
 use crate::injection::Injection;

@@ -288,7 +288,7 @@ fn compare_under_load(options: Options) -> Result<()> {
         let mut connection = cluster.connection(0);
         let ctl = Ctl::at(cluster, 0)?;
         let load = async {
-            for count in 1_u64.. {
+            for count in 1..u64::MAX {
                 // An election on a busy machine may fail a request.
                 let revision = connection.put(&format!("key{}", count % 7), "value").await;
                 if let (Ok(revision), 0) = (revision, count % 20) {

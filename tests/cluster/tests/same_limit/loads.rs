@@ -5,7 +5,7 @@ use std::fmt;
 use api::etcdserverpb::range_request::SortTarget;
 use cluster::{age, dataset::KEY_BYTES, throttle::Pace};
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::SmallRng,
     seq::{IndexedRandom, SliceRandom},
 };

@@ -16,7 +16,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use api::etcdserverpb as pb;
 use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::op::{Op, Outcome};
 use crate::requests::put_request;

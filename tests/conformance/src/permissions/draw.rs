@@ -12,7 +12,7 @@ use api::{
 };
 use bytes::Bytes;
 use prost::Message;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use crate::requests::watch_request;
 

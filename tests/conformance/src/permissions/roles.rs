@@ -11,7 +11,7 @@ use api::{
     authpb::{Permission, permission::Type},
     etcdserverpb as pb,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tonic::Code;
 
 use crate::{

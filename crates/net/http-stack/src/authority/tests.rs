@@ -2,7 +2,7 @@
 
 use httlib_hpack::{Decoder, Encoder};
 use http::uri::Authority;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;

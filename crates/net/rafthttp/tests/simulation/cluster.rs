@@ -3,7 +3,7 @@
 use std::{cell::Cell, collections::BTreeMap, rc::Rc, sync::Once, time::Duration};
 
 use rafthttp::Transport;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     host::{self, Host, address},

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::ids::MemberId;
 use rafthttp::config::{PIPELINE_MESSAGES_MAX, STREAM_BYTES_MAX, STREAM_MESSAGES_MAX};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     cluster::{Cluster, LATENCY},

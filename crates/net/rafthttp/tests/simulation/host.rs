@@ -23,7 +23,7 @@ use rafthttp::{
     serve_connection,
     url::PeerUrl,
 };
-use rand::Rng;
+use rand::RngExt;
 use tokio::{
     runtime::Handle,
     task::JoinHandle,

@@ -9,7 +9,7 @@ use std::{
 use api::ids::MemberId;
 use parking_lot::Mutex;
 use rafthttp::{Timing, Transport, config::PIPELINE_MESSAGES_MAX};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     cluster::Cluster,

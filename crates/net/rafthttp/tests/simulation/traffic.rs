@@ -8,7 +8,7 @@ use api::{
 };
 use bytes::Bytes;
 use rafthttp::SnapshotBody;
-use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{
     cluster::Cluster,

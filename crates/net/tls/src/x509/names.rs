@@ -42,8 +42,8 @@ pub(super) fn read_text(tag: Tag, bytes: &[u8]) -> Result<String, Malformed> {
         Tag::Ia5String => only(u8::is_ascii),
         Tag::TeletexString => only(|_| true),
         Tag::BmpString if bytes.len().is_multiple_of(2) => {
-            let pairs = bytes.strip_suffix(b"\0\0").unwrap_or(bytes).chunks_exact(2);
-            let letters = pairs.map(|pair| match u16::from_be_bytes([pair[0], pair[1]]) {
+            let (pairs, _) = bytes.strip_suffix(b"\0\0").unwrap_or(bytes).as_chunks();
+            let letters = pairs.iter().map(|&pair| match u16::from_be_bytes(pair) {
                 0xfdd0..=0xfdef | 0xfffe.. => None,
                 unit => char::from_u32(u32::from(unit)),
             });

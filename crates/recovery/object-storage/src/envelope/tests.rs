@@ -1,7 +1,5 @@
 //! Round trips, and the errors for corrupt objects.
 
-use std::io::{Read as _, Write as _};
-
 use proptest::prelude::*;
 
 use super::*;
@@ -125,7 +123,7 @@ fn payloads_around_a_chunk_boundary_open_and_take_no_trailing_data() {
 
 #[test]
 fn an_endless_header_is_rejected() {
-    for byte in [b'x', b'\n'] {
+    for byte in *b"x\n" {
         let source = b"age-encryption.org/v1\n-> ".chain(std::io::repeat(byte));
         let error = Opener::new(&keys(), source, u64::MAX).err().unwrap();
         assert_eq!(error.to_string(), "the object is corrupt: the age header is too long");

@@ -34,12 +34,14 @@ impl Listing {
     /// Removes the entries with unusable names. Fails if the page is truncated, or lacks a required
     /// continuation token.
     pub(super) fn check(&self, page: &[u8]) -> Result<Vec<u8>, Failure> {
-        let page = page.strip_prefix("\u{feff}".as_bytes()).unwrap_or(page);
-        let mut reader = Reader::from_reader(page);
+        // The name of a foreign object may be anything, and must not hide ours.
+        let page = String::from_utf8_lossy(page);
+        let page = page.strip_prefix('\u{feff}').unwrap_or(&page);
+        let mut reader = Reader::from_str(page);
         reader.config_mut().expand_empty_elements = true;
         // For each open element, the offsets of its start tag and of its contents.
         let mut open = Vec::new();
-        let mut kept = Vec::with_capacity(page.len());
+        let mut kept = String::with_capacity(page.len());
         let mut copied = 0;
         let mut truncated = None;
         let mut token = None;
@@ -72,16 +74,16 @@ impl Listing {
             let filled = || text(contents).filter(|text| !text.trim().is_empty());
             match (open.len(), tag.local_name().as_ref()) {
                 (0, _) => break,
-                (1, b"IsTruncated") => {
+                (1, "IsTruncated") => {
                     truncated = filled().map(|text| !text.trim().eq_ignore_ascii_case("false"));
                 }
-                (1, b"NextContinuationToken") => token = filled(),
-                (1, b"NextMarker") => marker = filled(),
-                (2.., b"Key" | b"Prefix" | b"Name") => name = Some(contents),
-                (_, entry @ (b"Contents" | b"Blob" | b"CommonPrefixes" | b"BlobPrefix")) => {
-                    let is_object = matches!(entry, b"Contents" | b"Blob");
+                (1, "NextContinuationToken") => token = filled(),
+                (1, "NextMarker") => marker = filled(),
+                (2.., "Key" | "Prefix" | "Name") => name = Some(contents),
+                (_, entry @ ("Contents" | "Blob" | "CommonPrefixes" | "BlobPrefix")) => {
+                    let is_object = matches!(entry, "Contents" | "Blob");
                     if name.take().is_some_and(|name| is_foreign(name, is_object)) {
-                        kept.extend_from_slice(&page[copied..start]);
+                        kept.push_str(&page[copied..start]);
                         copied = after;
                     }
                 }
@@ -93,8 +95,8 @@ impl Listing {
         let next = if self.is_azure { marker } else { token };
         self.check_continuation(has_more, next)?;
 
-        kept.extend_from_slice(&page[copied..]);
-        Ok(kept)
+        kept.push_str(&page[copied..]);
+        Ok(kept.into_bytes())
     }
 
     /// Fails if the token of the next page would not lead to the rest of the listing.
@@ -111,24 +113,24 @@ impl Listing {
         Ok(())
     }
 
-    fn is_root(&self, name: &[u8]) -> bool {
+    fn is_root(&self, name: &str) -> bool {
         match self.is_azure {
-            true => name == b"EnumerationResults",
+            true => name == "EnumerationResults",
             // Amazon's is `ListBucketResult`. Clients ignore the name, so other servers may vary
             // it.
-            false => name.starts_with(b"ListBucket") || name.starts_with(b"ListObjects"),
+            false => name.starts_with("ListBucket") || name.starts_with("ListObjects"),
         }
     }
 }
 
 /// Whether the library would reject a name, or take a directory marker such as `a/` for the object
 /// `a`.
-fn is_foreign(name: &[u8], is_object: bool) -> bool {
+fn is_foreign(name: &str, is_object: bool) -> bool {
     text(name).is_none_or(|name| is_object && name.ends_with('/') || Path::parse(name).is_err())
 }
 
-fn text(contents: &[u8]) -> Option<String> {
-    Some(unescape(str::from_utf8(contents).ok()?).ok()?.into_owned())
+fn text(contents: &str) -> Option<String> {
+    Some(unescape(contents).ok()?.into_owned())
 }
 
 fn invalid(why: &str) -> Failure {

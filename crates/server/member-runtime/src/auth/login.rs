@@ -16,7 +16,7 @@ use aws_lc_rs::hmac;
 use bytes::Bytes;
 use executor::{Workers, priority};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},

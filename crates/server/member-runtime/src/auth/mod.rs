@@ -24,7 +24,7 @@ use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use config::Config;
-use rand::Rng;
+use rand::RngExt;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,

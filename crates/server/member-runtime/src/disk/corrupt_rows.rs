@@ -35,7 +35,7 @@ impl CorruptRows {
     /// Subtracts rows that no longer exist.
     pub fn remove(&self, rows: usize) {
         let subtract = |count: u64| Some(count.saturating_sub(rows as u64));
-        let _always = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+        let _always = self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
     }
 
     /// Returns a message if any rows are corrupt.

@@ -9,7 +9,7 @@ use std::{
 
 use member_core::history::StoreHistory;
 use mvcc::ReadError;
-use rand::Rng;
+use rand::RngExt;
 use watch::{
     delivery::StreamId,
     history::{History as _, HistoryError},

@@ -48,8 +48,8 @@ async fn keys_streamed_alone_while_values_change_are_those_of_one_revision() {
     let client = rig.client(1).await;
     let writer = client.clone();
     let writing = tokio::spawn(async move {
-        for number in 0.. {
-            let key = format!("k{}", number % (2 * KEYS)).into();
+        for number in (0..2 * KEYS).cycle() {
+            let key = format!("k{number}").into();
             let put = PutRequest { key, value: "after".into(), ..Default::default() };
             writer.put(put).await.unwrap();
         }

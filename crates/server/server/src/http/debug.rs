@@ -20,6 +20,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Serves a path below `/debug/`, and profiles only if `pprof` is set. Returns any other request as
 /// the error.
+#[expect(clippy::result_large_err, reason = "the request is only handed back")]
 pub(super) async fn route(
     handle: &StoreHandle,
     pprof: bool,

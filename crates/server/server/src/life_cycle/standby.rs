@@ -105,10 +105,10 @@ impl Standby {
         for (listener, acceptor, port) in ports {
             each.push(Box::pin(self.accept(listener, acceptor, port)));
         }
-        if each.is_empty() {
-            return std::future::pending().await;
+        match each.is_empty() {
+            true => std::future::pending().await,
+            false => select_all(each).await.0,
         }
-        select_all(each).await.0
     }
 
     async fn accept(&self, listener: &Listener, acceptor: &Acceptor, port: Port) -> Infallible {

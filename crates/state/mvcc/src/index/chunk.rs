@@ -253,7 +253,8 @@ impl Chunk {
         };
         let hint = hint(rest);
         // Unlike in a binary search, these cache misses can overlap.
-        let runs = self.hints.chunks_exact(STRIDE).filter(|run| run[STRIDE - 1] < hint).count();
+        let (runs, _) = self.hints.as_chunks::<STRIDE>();
+        let runs = runs.iter().filter(|run| run[STRIDE - 1] < hint).count();
         let run = self.hints[runs * STRIDE..].iter().take(STRIDE);
         let mut low = runs * STRIDE + run.filter(|other| **other < hint).count();
         // There is usually at most one equal hint.

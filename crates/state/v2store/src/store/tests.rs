@@ -253,7 +253,7 @@ fn broken_rows_are_refused() {
         let value = value.into();
         backend.commit(&[Op::Put { bucket: backend::Bucket::V2, key, value }]).unwrap();
         let view = backend.read().unwrap();
-        assert!(Store::load(&*view).is_err(), "{key:?}", key = &backend.size());
+        assert!(Store::load(&*view).is_err(), "{key:?}", key = backend.size());
     };
     bad(b"x", b"");
     bad(b"n1", b"");

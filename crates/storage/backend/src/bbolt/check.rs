@@ -112,7 +112,7 @@ impl<S: Source> Walk<'_, S> {
             let some = (count - start).min(piece.len() as u64 / 8) as usize * 8;
             self.db.source.read_at(offset + start * 8, &mut piece[..some])?;
 
-            for free in piece[..some].chunks_exact(8).map(|bytes| u64_at(bytes, 0)) {
+            for free in piece[..some].as_chunks::<8>().0.iter().map(|bytes| u64_at(bytes, 0)) {
                 if free < 2 || free >= meta.high_water {
                     (self.report)(format!("page {free}: free page is out of bounds"));
                 } else if !freed.insert(free) {

@@ -34,8 +34,8 @@ pub(super) struct Copy {
 /// A database of the source and its counterpart in the copy.
 #[derive(Clone)]
 struct Table {
-    from: Database<Bytes, Bytes>,
-    to: Database<Bytes, Bytes>,
+    from: Database<'static, Bytes, Bytes>,
+    to: Database<'static, Bytes, Bytes>,
     /// The last key copied, or empty.
     mark: Vec<u8>,
 }

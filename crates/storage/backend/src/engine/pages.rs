@@ -293,7 +293,8 @@ impl Pages<'_> {
     /// Marks the pages of a free list record as free. The record has a count, then page numbers in
     /// descending order.
     fn free(&mut self, list: &[u8]) -> Result<(), Fault> {
-        let numbers: Vec<u64> = list.chunks_exact(8).map(|number| u64_at(number, 0)).collect();
+        let numbers: Vec<u64> =
+            list.as_chunks::<8>().0.iter().map(|number| u64_at(number, 0)).collect();
         let held = numbers.split_first().and_then(|(count, pages)| {
             let count = usize::try_from(*count).ok()?;
             pages.get(..count)

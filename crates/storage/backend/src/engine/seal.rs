@@ -80,7 +80,7 @@ pub(super) struct UnsealedUpTo(pub(super) Option<Vec<u8>>);
 
 impl UnsealedUpTo {
     pub(super) fn read(
-        state: Database<Bytes, Bytes>,
+        state: Database<'_, Bytes, Bytes>,
         txn: &RoTxn<'_, WithoutTls>,
         generation: usize,
     ) -> Result<UnsealedUpTo, heed::Error> {
@@ -95,7 +95,7 @@ impl UnsealedUpTo {
 
     /// Deletes the record of a generation that is being emptied.
     pub(super) fn forget(
-        state: Database<Bytes, Bytes>,
+        state: Database<'_, Bytes, Bytes>,
         txn: &mut RwTxn<'_>,
         generation: usize,
     ) -> Result<(), heed::Error> {

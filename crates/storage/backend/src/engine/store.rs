@@ -36,7 +36,7 @@ use std::{
 };
 
 use heed::{Database, Env, MdbError, RoTxn, WithoutTls, types::Bytes};
-use parking_lot::{ArcRwLockReadGuard, Mutex, RawRwLock, RwLock};
+use parking_lot::{ArcRwLockReadGuard, Mutex, RawRwLockRecursive, RecursiveRwLock};
 
 use super::{
     error::engine,
@@ -61,21 +61,21 @@ const SUFFIXES: [&str; 2] = ["", "'"];
 pub(super) struct DataFile {
     pub(super) env: Env<WithoutTls>,
     /// The database that describes the trees of all others.
-    main: Database<Bytes, Bytes>,
+    main: Database<'static, Bytes, Bytes>,
     page_bytes: usize,
     /// See `LmdbOptions::large_pages_from`.
     large_pages_from: u64,
     cache: cache::Cache,
     /// The buckets of both generations.
-    generations: [Vec<Database<Bytes, Bytes>>; 2],
+    generations: [Vec<Database<'static, Bytes, Bytes>>; 2],
     /// The rows with long keys of both generations.
-    long: [Database<Bytes, Bytes>; 2],
+    long: [Database<'static, Bytes, Bytes>; 2],
     /// The pieces of large values of both generations.
-    pieces: [Database<Bytes, Bytes>; 2],
+    pieces: [Database<'static, Bytes, Bytes>; 2],
     /// The engine's own records. [`ACTIVE`] is absent for generation 0.
-    pub(super) state: Database<Bytes, Bytes>,
+    pub(super) state: Database<'static, Bytes, Bytes>,
     /// Held shared by transactions, and exclusively while the map grows.
-    gate: Arc<RwLock<map::Map>>,
+    gate: Arc<RecursiveRwLock<map::Map>>,
     /// Whether a writer is waiting for the gate in order to grow the map.
     growing: AtomicBool,
     writer: Mutex<()>,
@@ -113,19 +113,19 @@ pub(super) struct LmdbRead {
     freed_before: u64,
     scanned: RefCell<map::Scanned>,
     pub(super) txn: RoTxn<'static, WithoutTls>,
-    map: ArcRwLockReadGuard<RawRwLock, map::Map>,
+    map: ArcRwLockReadGuard<RawRwLockRecursive, map::Map>,
     file: Arc<DataFile>,
 }
 
 impl LmdbRead {
-    fn bucket(&self, bucket: Bucket) -> Database<Bytes, Bytes> {
+    fn bucket(&self, bucket: Bucket) -> Database<'static, Bytes, Bytes> {
         self.file.generations[self.generation][bucket as usize]
     }
 }
 
 impl DataFile {
     #[cfg(test)]
-    pub(super) fn buckets(&self, generation: usize) -> &[Database<Bytes, Bytes>] {
+    pub(super) fn buckets(&self, generation: usize) -> &[Database<'static, Bytes, Bytes>] {
         &self.generations[generation]
     }
 
@@ -148,7 +148,7 @@ impl DataFile {
     pub(super) fn databases(
         &self,
         generation: usize,
-    ) -> impl Iterator<Item = &Database<Bytes, Bytes>> {
+    ) -> impl Iterator<Item = &Database<'static, Bytes, Bytes>> {
         let others = [&self.long[generation], &self.pieces[generation]];
         self.generations[generation].iter().chain(others)
     }

@@ -65,7 +65,11 @@ fn garbage_in_the_older_meta_page_stops_no_commit() {
     let file = backend.file();
     let older = (file.env.info().last_txn_id + 1) % 2;
     let data = fs::File::options().write(true).open(file.place.file()).unwrap();
-    data.write_all_at(&[0x5a; 512], (older * file.env.stat().page_size as usize) as u64).unwrap();
+    data.write_all_at(
+        &[0x5a; 512],
+        (older * file.env.unnamed_database_stat().page_size as usize) as u64,
+    )
+    .unwrap();
     backend.commit(&crate::schema::meta::put_consistent(RaftIndex(1), Term(2))).unwrap();
 }
 

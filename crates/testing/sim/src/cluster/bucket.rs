@@ -14,7 +14,7 @@ use backup::{
     shipper::{Response, Work},
 };
 use bytes::Bytes;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use crate::tally::{Strike, struck};
 

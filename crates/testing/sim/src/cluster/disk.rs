@@ -22,7 +22,7 @@ use backend::{
 };
 use bytes::Bytes;
 use member_core::transfer::received;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use vfs::{Fs, OpenMode, mem::MemFs};
 

@@ -15,7 +15,7 @@ use apply::StateMachine;
 use backend::{Bucket, mem, schema::meta};
 use prost::Message;
 use raft_node::{Input, bootstrap_entries};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use repair::{
     readers::{log::newest_snapshot, pairing::Verdict, tail},
     reports::MemberReport,

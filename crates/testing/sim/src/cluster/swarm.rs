@@ -1,7 +1,7 @@
 //! The parameters of a run. Each seed draws its own mix of members, clients, delays and faults, so
 //! that rare combinations occur (swarm testing).
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::tuning::Tuning;
 use crate::shape::Shape;

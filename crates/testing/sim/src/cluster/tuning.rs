@@ -3,7 +3,7 @@
 
 use member_core::{commits, snapshots, wal_writer::Keep};
 use mvcc::{CheckpointRules, RecentLimits};
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use watch::hub::Budget;
 
 /// The constants that all members of a run share.

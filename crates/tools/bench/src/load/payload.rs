@@ -3,7 +3,7 @@
 use super::Pods;
 use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
-use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 
 /// Values are slices of one random block that is this much longer, so that consecutive values
 /// differ.

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 /// Pods of one deployment.
 const REPLICAS: u64 = 10;

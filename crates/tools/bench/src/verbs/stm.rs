@@ -16,7 +16,7 @@ use api::etcdserverpb::{
 };
 use bytes::Bytes;
 use prost::Message;
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use std::{cell::RefCell, rc::Rc};
 use tokio::task::JoinSet;
 

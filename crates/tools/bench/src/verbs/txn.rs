@@ -15,7 +15,7 @@ use api::etcdserverpb::{
 };
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 pub(super) fn put(key: Bytes, value: Bytes) -> RequestOp {
     put_with_lease(key, value, 0)

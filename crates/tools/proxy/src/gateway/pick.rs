@@ -7,7 +7,7 @@ use std::sync::{
 };
 
 use client::dns::SrvRecord;
-use rand::Rng;
+use rand::RngExt;
 
 use crate::hosts;
 
@@ -57,7 +57,7 @@ impl Remotes {
     }
 
     /// Returns the member for the next connection, or `None` if all are inactive.
-    pub(crate) fn pick(&self, rng: &mut impl Rng) -> Option<Arc<Remote>> {
+    pub(crate) fn pick(&self, rng: &mut impl RngExt) -> Option<Arc<Remote>> {
         let active: Vec<&Arc<Remote>> = self.all.iter().filter(|r| r.is_active()).collect();
         let best = active.iter().map(|remote| remote.record.priority).min()?;
         let best = active.into_iter().filter(|remote| remote.record.priority == best);

@@ -1,6 +1,6 @@
 //! Random histories of a correct server pass, and fail if one response is modified.
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::*;
 use crate::history::{linear::Limits, operations::Consistency, store::Store};

@@ -1,6 +1,6 @@
 //! Compares the search with brute force, on small histories of a register.
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::history::linear::{Found, Limits, Model, Timed, check};
 

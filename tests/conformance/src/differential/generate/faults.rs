@@ -2,7 +2,7 @@
 
 use api::etcdserverpb::{self as pb, request_op::Request};
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::Generator;
 use crate::{

@@ -1,7 +1,7 @@
 //! Draws single reads and writes.
 
 use api::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 
 use super::Generator;
 

@@ -2,7 +2,7 @@
 //! are revoked immediately.
 
 use api::etcdserverpb as pb;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::Generator;
 use crate::differential::op::Op;

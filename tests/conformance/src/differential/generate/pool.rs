@@ -2,7 +2,7 @@
 
 use api::range::prefix_end;
 use bytes::Bytes;
-use rand::{Rng, RngCore, rngs::StdRng, seq::IndexedRandom};
+use rand::{Rng, RngExt, rngs::StdRng, seq::IndexedRandom};
 
 use super::Generator;
 

@@ -1,7 +1,7 @@
 //! Draws transactions that are nested up to three levels deep.
 
 use api::etcdserverpb::{self as pb, compare::TargetUnion, request_op::Request};
-use rand::Rng;
+use rand::RngExt;
 
 use super::Generator;
 

@@ -1,7 +1,7 @@
 //! Draws watchers: short ones that replay history, and long-lived ones.
 
 use api::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 
 use super::Generator;
 use crate::differential::op::Op;

@@ -26,7 +26,7 @@ use config::TracingConfig;
 use futures_util::future::Either;
 use http::HeaderMap;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::{
     sync::{mpsc, watch},
     task::futures::TaskLocalFuture,

@@ -1,6 +1,6 @@
 //! Tests the choice of the page size, and conversions at the shipped thresholds.
 
-use rand::{RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::*;
 use crate::{

@@ -127,7 +127,7 @@ impl DataFile {
 
     /// Runs `work`, in which LMDB itself visits most of the file, with the kernel's readahead.
     pub(super) fn with_readahead<T>(&self, work: impl FnOnce() -> T) -> T {
-        let map = self.gate.read_recursive();
+        let map = self.gate.read();
         let _advising = self.cache.advising.lock();
         map.set_readahead(true);
         let done = work();

@@ -13,7 +13,10 @@ use std::{
 };
 
 use api::ids::Revision;
-use heed::{Database, Env, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::Bytes};
+use heed::{
+    CommitOrAbort, Database, DatabaseOpener, Env, EnvOpenOptions, MdbError, RwTxn, WithoutTls,
+    types::Bytes,
+};
 use invariant::Checked;
 use parking_lot::Mutex;
 
@@ -162,24 +165,32 @@ impl DataFile {
         used: usize,
     ) -> Result<DataFile, Error> {
         let env = open_env(path, place, options, used)?;
-        let mut txn = env.write_txn().map_err(engine)?;
-        let main = env.create_database(&mut txn, None).map_err(engine)?;
-        names::check_databases(main, &txn)?;
-
-        let state = env.create_database(&mut txn, Some(names::STATE)).map_err(engine)?;
-        let mut generations = [Vec::new(), Vec::new()];
-        for bucket in Bucket::ALL {
-            for (buckets, suffix) in generations.iter_mut().zip(SUFFIXES) {
-                let name = format!("{}{suffix}", bucket.name());
-                buckets.push(env.create_database(&mut txn, Some(&name)).map_err(engine)?);
+        let txn = env.write_txn().map_err(engine)?;
+        let created = env.create_databases_and_commit(txn, |opener, txn| {
+            let main = opener.create_database(txn, None)?;
+            if let Err(error) = names::check_databases(main, txn) {
+                return Ok(CommitOrAbort::Abort(error));
             }
-        }
-        let long = create(&env, &mut txn, long::NAMES).map_err(engine)?;
-        let pieces = create(&env, &mut txn, pieces::NAMES).map_err(engine)?;
-        txn.commit().map_err(|error| space::write_error(path, error))?;
+
+            let state = opener.create_database(txn, Some(names::STATE))?;
+            let mut buckets = [[main; 2]; Bucket::ALL.len()];
+            for (databases, bucket) in buckets.iter_mut().zip(Bucket::ALL) {
+                let names = SUFFIXES.map(|suffix| format!("{}{suffix}", bucket.name()));
+                *databases = create(opener, txn, names.each_ref().map(String::as_str))?;
+            }
+            let long = create(opener, txn, long::NAMES)?;
+            let pieces = create(opener, txn, pieces::NAMES)?;
+            Ok(CommitOrAbort::Commit((main, state, buckets, long, pieces)))
+        });
+        let (main, state, buckets, long, pieces) =
+            match created.map_err(|error| space::write_error(path, error))? {
+                CommitOrAbort::Commit(databases) => databases,
+                CommitOrAbort::Abort(error) => return Err(error),
+            };
+        let generations = [0, 1].map(|generation| buckets.map(|it| it[generation]).to_vec());
 
         let data = File::options().read(true).write(true).open(path).map_err(io("open", path))?;
-        let page_bytes = env.stat().page_size as usize;
+        let page_bytes = env.unnamed_database_stat().page_size as usize;
         let file = DataFile {
             generations,
             long,
@@ -231,7 +242,7 @@ impl DataFile {
     pub(in crate::engine) fn view(self: &Arc<Self>) -> Result<LmdbRead, Error> {
         // The lock is recursive, because a thread may open a second transaction while `grow` waits
         // for its first.
-        let map = self.gate.read_arc_recursive();
+        let map = self.gate.read_arc();
         map.check_mapped()?;
         self.check_own(|found, own| found >= own)?;
 
@@ -315,7 +326,7 @@ impl Backend for Arc<DataFile> {
         let map = self.map()?;
         let txn = self.read_txn(&map)?;
 
-        let main = self.env.stat();
+        let main = self.env.unnamed_database_stat();
         let page_bytes = u64::from(main.page_size);
         // Counts the two meta pages and the main database, and then the named databases.
         let of_main = [main.branch_pages, main.leaf_pages, main.overflow_pages];
@@ -398,12 +409,12 @@ fn open_with_map(
 }
 
 /// Opens or creates one database per generation.
-fn create(
-    env: &Env<WithoutTls>,
-    txn: &mut RwTxn<'_>,
+fn create<'e>(
+    opener: &DatabaseOpener<'e, WithoutTls>,
+    txn: &mut RwTxn<'e>,
     names: [&str; 2],
-) -> Result<[Database<Bytes, Bytes>; 2], heed::Error> {
-    let [first, second] = names.map(|name| env.create_database(txn, Some(name)));
+) -> Result<[Database<'e, Bytes, Bytes>; 2], heed::Error> {
+    let [first, second] = names.map(|name| opener.create_database(txn, Some(name)));
     Ok([first?, second?])
 }
 

@@ -20,7 +20,7 @@ pub(in crate::engine) const FORMAT_KEY: &[u8] = b"format";
 
 /// Raises the format number to at least `format`, so that builds without it refuse the file.
 pub(super) fn raise(
-    state: Database<Bytes, Bytes>,
+    state: Database<'_, Bytes, Bytes>,
     txn: &mut RwTxn<'_>,
     format: u8,
 ) -> Result<(), heed::Error> {

@@ -133,7 +133,7 @@ mod tests {
             changed.unwrap();
         }
 
-        fn plant(&self, database: Database<Bytes, Bytes>, key: &[u8]) {
+        fn plant(&self, database: Database<'_, Bytes, Bytes>, key: &[u8]) {
             self.file.write(|txn| database.put(txn, key, &[FORMAT])).unwrap();
         }
     }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, io, ops::Range};
 
 use heed::{RoTxn, WithoutTls};
-use parking_lot::RwLockReadGuard;
+use parking_lot::RecursiveRwLockReadGuard;
 
 use super::{DataFile, LmdbRead, tree::Extent};
 use crate::{
@@ -169,8 +169,8 @@ impl Map {
 
 impl DataFile {
     /// Keeps the map in place. A thread may hold several guards, even while the map waits to grow.
-    pub(super) fn map(&self) -> Result<RwLockReadGuard<'_, Map>, Error> {
-        let map = self.gate.read_recursive();
+    pub(super) fn map(&self) -> Result<RecursiveRwLockReadGuard<'_, Map>, Error> {
+        let map = self.gate.read();
         map.check_mapped()?;
         Ok(map)
     }
@@ -183,7 +183,7 @@ impl DataFile {
 
     #[cfg(test)]
     pub(in crate::engine) fn map_start(&self) -> Option<usize> {
-        self.gate.read_recursive().start
+        self.gate.read().start
     }
 
     /// Replaces the map with one of `bytes`.
@@ -311,7 +311,7 @@ mod tests {
             page_size::create(&dir.path().join(DATA_NAME), page_bytes).unwrap();
             let options = LmdbOptions { map_size: 16 << 20, ..LmdbOptions::default() };
             let backend = LmdbBackend::open(dir.path(), options).unwrap();
-            assert_eq!(backend.file().env.stat().page_size as usize, page_bytes);
+            assert_eq!(backend.file().env.unnamed_database_stat().page_size as usize, page_bytes);
             let bucket = Bucket::Key;
             let key = |bytes: usize| bytes.to_be_bytes().to_vec().into();
             let lengths = [500, 3000, 9000, 100_000];

@@ -17,7 +17,7 @@ pub(super) const STATE: &str = "engine";
 /// Fails if a database is missing while another has an unknown name, or one out of order. Either
 /// alone is normal, in a file of an older or a newer format.
 pub(super) fn check_databases(
-    main: Database<Bytes, Bytes>,
+    main: Database<'_, Bytes, Bytes>,
     txn: &RoTxn<'_, WithoutTls>,
 ) -> Result<(), Error> {
     let buckets = Bucket::ALL.iter().flat_map(|it| SUFFIXES.map(|end| it.name().to_owned() + end));
@@ -73,7 +73,7 @@ impl LmdbRead {
 }
 
 fn keys<'t>(
-    database: Database<Bytes, Bytes>,
+    database: Database<'_, Bytes, Bytes>,
     txn: &'t RoTxn<'_, WithoutTls>,
 ) -> Result<Vec<&'t [u8]>, Error> {
     let rows = database.iter(txn).map_err(engine)?;

@@ -147,7 +147,7 @@ pub(in crate::engine) fn between<'k>(
 type Piece<'t> = (&'t [u8], &'t [u8]);
 
 fn pieces_of<'t>(
-    pieces: Database<Bytes, Bytes>,
+    pieces: Database<'_, Bytes, Bytes>,
     txn: &'t RoTxn<'_, WithoutTls>,
     (bucket, key): (Bucket, &[u8]),
 ) -> Result<impl Iterator<Item = heed::Result<Piece<'t>>> + use<'t>, heed::Error> {
@@ -164,7 +164,7 @@ pub(super) fn is_foreign(lmdb_key: &[u8], first: &[u8]) -> bool {
 
 /// Appends a row. Returns false if its key does not sort after the last one.
 pub(in crate::engine) fn append(
-    database: Database<Bytes, Bytes>,
+    database: Database<'_, Bytes, Bytes>,
     txn: &mut RwTxn<'_>,
     key: &[u8],
     row: &[u8],

@@ -63,7 +63,7 @@ fn copy_revisions(
     view: &LmdbRead,
     bucket: Bucket,
     target: &Arc<DataFile>,
-    database: Database<Bytes, Bytes>,
+    database: Database<'_, Bytes, Bytes>,
 ) -> Result<(), Error> {
     let other = if bucket == Bucket::Key { Bucket::Revision } else { Bucket::Key };
     let mut rows = view.lenient_cursor(bucket as usize, bucket)?;
@@ -96,7 +96,7 @@ fn copy_revisions(
 fn copy_pieces(
     view: &LmdbRead,
     target: &DataFile,
-    database: Database<Bytes, Bytes>,
+    database: Database<'_, Bytes, Bytes>,
 ) -> Result<(), Error> {
     let has_head = |lmdb_key: &[u8]| -> Result<bool, Error> {
         let Some((bucket, key)) = pieces::owner(lmdb_key) else { return Ok(false) };
@@ -122,7 +122,7 @@ fn copy_pieces(
 /// Stores the rows that `next` returns as they are, and returns their number.
 fn write_all<'t>(
     target: &DataFile,
-    database: Database<Bytes, Bytes>,
+    database: Database<'_, Bytes, Bytes>,
     mut next: impl FnMut() -> Result<Option<StoredRow<'t>>, Error>,
 ) -> Result<u64, Error> {
     let mut rows = 0;

@@ -37,7 +37,7 @@ use api::{
 use bytes::Bytes;
 use prost::Message;
 use raft_node::Input;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use self::{checks::Contact, site::Host};
 use super::{

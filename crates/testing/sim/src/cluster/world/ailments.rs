@@ -8,7 +8,7 @@ use member_core::{
     lateness::Verdict,
     redirect::{Attempt, Returns},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{Event, World, retries::PAUSE_US};
 

@@ -24,7 +24,7 @@ use api::{
 };
 use prost::Message;
 use raft_node::Input;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use self::{
     careless::OldCopy, checks::Cluster, leader::Call, list::List, operator::Resize, pod::Pod,

@@ -16,7 +16,7 @@ use member_core::{
 };
 use membership::{Member, Membership};
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World, member_of};
 use crate::{

@@ -35,7 +35,7 @@ use api::{
 };
 use backend::schema;
 use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use vfs::Fs;
 
 use self::{claims::Claims, promises::Promises, reads::Reads, twin::Twin};
@@ -61,6 +61,8 @@ const SEEDS: u64 = 7;
 
 pub(super) struct Backup {
     pub(super) rng: StdRng,
+    /// Seeds the trials that follow a run.
+    trial_seed: u64,
     pub(super) fault_rates: FaultRates,
     pub(super) bucket: Bucket,
     pub(super) settings: Settings,
@@ -92,6 +94,10 @@ fn snapshot(timeline: Timeline, full_backup: FullBackup) -> Box<Snapshot> {
 }
 
 impl Backup {
+    fn trial_rng(&self) -> StdRng {
+        StdRng::seed_from_u64(self.trial_seed)
+    }
+
     /// Draws the backup of a seed, if it has one.
     pub(super) fn draw(seed: u64) -> Option<Backup> {
         if seed % SEEDS != 1 {
@@ -137,6 +143,7 @@ impl Backup {
             twin: rng.random_bool(0.25).then(|| Twin::draw(&settings, &mut rng)),
             has_clock: rng.random_bool(0.6),
             rng,
+            trial_seed: seed ^ 0x7a1a_7a1a,
             fault_rates,
             bucket,
             settings,

@@ -9,7 +9,7 @@ use member_core::renewals::is_outdated;
 use mutants::{Mutant, is_on};
 use prost::Message;
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World, reads::Waiter};
 use crate::{

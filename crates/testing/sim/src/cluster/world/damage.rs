@@ -1,7 +1,7 @@
 //! Corrupts disks, and decides which failures of a member that explains. Apart from reporting the
 //! file in which a bit was flipped, a corrupt member must pass the same checks as any other.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::{

@@ -1,7 +1,7 @@
 //! A short run in which one member of an otherwise healthy cluster is degraded, or only seems so.
 //! Exactly the members that are cut off must refuse calls, and only a slow leader may be replaced.
 
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{
     Event, Priorities, Report, World,

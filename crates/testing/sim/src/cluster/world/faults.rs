@@ -2,7 +2,7 @@
 
 use api::ids::MemberId;
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 use vfs::fault::{Fault, Operation};
 
 use super::{Event, World, reconfiguration::removal};

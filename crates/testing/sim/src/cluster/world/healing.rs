@@ -16,7 +16,7 @@ use ::repair::{
 };
 use api::ids::MemberId;
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     Event, World,

@@ -12,7 +12,7 @@ use api::etcdserverpb::{
 use apply::Response;
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World, reads::Waiter};
 use crate::{

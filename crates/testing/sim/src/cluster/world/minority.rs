@@ -6,7 +6,7 @@
 //! takes to show a mistake in that rule.
 
 use api::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{
     World,

@@ -5,7 +5,7 @@ use api::{
     raftpb::{Message, MessageType},
 };
 use member_core::lateness::wire::is_report;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::{

@@ -7,7 +7,7 @@ use api::etcdserverpb::{
 };
 use prost::Message;
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::{cluster::member::Live, requests, verdict::Failure};

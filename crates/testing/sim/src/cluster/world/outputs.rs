@@ -2,7 +2,7 @@
 
 use api::{error::Error, raftpb::EntryType};
 use member_core::reads::Reads;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, Task, World, damage::Damage};
 use crate::{

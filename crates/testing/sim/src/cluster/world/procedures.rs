@@ -27,7 +27,7 @@ use api::{
 };
 use prost::Message;
 use raft_node::Input;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use self::checks::Cause;
 use super::{

@@ -13,7 +13,7 @@ use member_core::{
 };
 use prost::Message;
 use raft_node::Input;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{Event, World, member_of};
 use crate::{

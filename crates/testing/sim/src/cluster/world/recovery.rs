@@ -26,7 +26,7 @@ use backend::mem::MemBackend;
 use prost::Message;
 use raft_node::Input;
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::StdRng,
     seq::{IndexedRandom, IteratorRandom},
 };

@@ -28,7 +28,7 @@ use apply::StateMachine;
 use backend::{hash_all, mem::MemBackend};
 use bytes::Bytes;
 use mvcc::RangeQuery;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     World,

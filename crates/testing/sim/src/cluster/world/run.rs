@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::ids::{MemberId, RaftIndex};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{Event, Operator, Report, Slot, World, backup::Backup, founders, reads::Readers};
 use crate::{

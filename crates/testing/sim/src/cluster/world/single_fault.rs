@@ -3,7 +3,7 @@
 
 use api::ids::MemberId;
 use raft_node::Input;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{Event, World, reconfiguration::Request};
 use crate::{

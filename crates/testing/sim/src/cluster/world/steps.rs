@@ -3,7 +3,7 @@
 use ::backup::shipper::Event as ShipperEvent;
 use api::ids::MemberId;
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, Slot, Task, World, single_fault::SLOW_SYNC_US};
 use crate::{

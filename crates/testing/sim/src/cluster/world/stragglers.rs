@@ -6,7 +6,7 @@
 
 use api::raftpb::{Message, MessageType};
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::verdict::Failure;

@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use api::{etcdserverpb::WatchCreateRequest, mvccpb, range::KeyRange};
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use watch::{
     delivery::{Delivery, StreamId},
     watcher::{Start, WatcherSpec},

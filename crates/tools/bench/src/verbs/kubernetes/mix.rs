@@ -15,7 +15,7 @@ use api::etcdserverpb::{
     StatusRequest, TxnRequest, TxnResponse,
 };
 use bytes::Bytes;
-use rand::{Rng as _, RngCore as _, SeedableRng as _, rngs::SmallRng};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::SmallRng};
 use std::collections::VecDeque;
 
 /// The prefix of all keys. It is not `/registry/`, so that no API server reads them.

@@ -3,7 +3,7 @@
 use std::{fs, ops::ControlFlow, sync::Arc};
 
 use api::ids::Revision;
-use rand::{RngCore, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 use super::*;
 use crate::{

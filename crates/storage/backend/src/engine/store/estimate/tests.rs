@@ -1,6 +1,6 @@
 //! Compares estimates with real copies.
 
-use rand::{RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::{
     Backend, Bucket, Defragmented, Op,

@@ -3,7 +3,7 @@
 use std::{fs, ops::Range};
 
 use api::ids::{RaftIndex, Revision, Term};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::*;

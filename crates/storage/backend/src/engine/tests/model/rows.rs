@@ -3,7 +3,7 @@
 use api::{ids::Revision, kv::KeyValue};
 use bytes::Bytes;
 use prost::Message;
-use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 use thresholds::{Kind, WHOLE_BYTES_MAX, around};
 
 use super::Rows;

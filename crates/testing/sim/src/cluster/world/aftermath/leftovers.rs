@@ -10,7 +10,7 @@ use ::repair::{
         plan::{self, Order, PlanOptions},
     },
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::Aftermath;
 use crate::{

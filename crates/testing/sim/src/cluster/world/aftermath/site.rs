@@ -18,7 +18,7 @@ use api::{etcdserverpb::InternalRaftRequest, ids::MemberId};
 use bytes::Bytes;
 use prost::Message;
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Aftermath, FAULTY_ROUNDS, RETURN_ROUNDS, ROUND_MS, marker, payload};
 use crate::{

@@ -8,7 +8,7 @@ use ::repair::{
     reports::{MemberReport, Peer, Service},
     rules::healing,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Installation, PODS, list::ordinal, operator::Fault, pod::Pod};
 use crate::{

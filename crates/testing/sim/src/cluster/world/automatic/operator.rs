@@ -10,7 +10,7 @@ use ::repair::{
 };
 use api::ids::{ClusterId, Term};
 use raft_node::Input;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::{
     Installation, PODS, ZOMBIE,

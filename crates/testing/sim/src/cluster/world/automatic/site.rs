@@ -18,7 +18,7 @@ use api::{
 };
 use membership::Membership;
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     Installation, PODS, ROUND_MS,

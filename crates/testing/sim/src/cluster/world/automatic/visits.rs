@@ -10,7 +10,7 @@ use ::repair::{
     },
 };
 use api::ids::ClusterId;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Installation, list::ordinal, pod::Pod};
 use crate::{

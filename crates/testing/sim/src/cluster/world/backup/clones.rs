@@ -14,7 +14,7 @@ use ::backup::{
 };
 use api::raftpb::Entry;
 use membership::{Member, Membership};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     Backup,
@@ -107,7 +107,7 @@ impl Backup {
         original: Timeline,
         members: &[Member],
     ) -> Result<(), Failure> {
-        let mut rng = self.rng.clone();
+        let mut rng = self.trial_rng();
         let (voters, learners): (Vec<_>, Vec<_>) =
             members.iter().cloned().partition(|it| !it.is_learner);
         let source = &voters[rng.random_range(0..voters.len())];

@@ -1,6 +1,6 @@
 //! Faults that last for a while: outages with restarts, denied permissions, and wrong clocks.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::{EPOCH_MS, Event, World};
 use crate::{
@@ -30,7 +30,7 @@ impl World {
         let Some(backup) = &mut self.backup else { return };
         let loss = backup.fault_rates.loses_ms.map(|mean_ms| (mean_ms * 1000, Incident::Loss));
         let fault = (backup.rng.random_range(0..8_000_000), Incident::Fault);
-        let fault = Some(fault).filter(|_| backup.rng.random_bool(0.6));
+        let fault = backup.rng.random_bool(0.6).then_some(fault);
         let twin = backup.twin.as_ref().map(|twin| (twin.start_us, Incident::Twin));
         for (delay_us, incident) in [loss, fault, twin].into_iter().flatten() {
             self.after(delay_us, Event::Backup(incident));

@@ -9,7 +9,7 @@ use ::backup::{
     plan::{PlanError, Selection, Target},
     shipper::{Aspect, Event},
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     Backup, EPOCH_MS,
@@ -93,7 +93,7 @@ impl Trial<'_> {
 
 impl Backup {
     pub(in crate::cluster) fn check_forks(&self) -> Result<(), Failure> {
-        let mut rng = self.rng.clone();
+        let mut rng = self.trial_rng();
         for accepted in [Accepted::Nowhere, Accepted::AtClone, Accepted::AtOriginal] {
             let result = Trial::of_two(&mut rng).run_fork(accepted);
             result

@@ -10,7 +10,7 @@ use ::backup::{
     shipper::{Aspect, Event},
     succession::Installation,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     Backup,
@@ -160,7 +160,7 @@ impl Trial<'_> {
 
 impl Backup {
     pub(in crate::cluster) fn check_handovers(&self) -> Result<(), Failure> {
-        let mut rng = self.rng.clone();
+        let mut rng = self.trial_rng();
         for sender in Sender::ALL {
             let result = Trial::of_two(&mut rng).run_handover(sender);
             result.map_err(|failure| failure.at(format!("a snapshot from a sender {sender:?}")))?;

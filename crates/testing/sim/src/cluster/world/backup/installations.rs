@@ -15,7 +15,7 @@ use ::backup::{
 };
 use api::ids::ClusterId;
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     Backup,
@@ -148,7 +148,7 @@ impl Backup {
     }
 
     pub(in crate::cluster) fn check_installations(&self, now_ms: u64) -> Result<(), Failure> {
-        let mut rng = self.rng.clone();
+        let mut rng = self.trial_rng();
         let mut bucket = Bucket::default();
         for (name, _) in self.bucket.all() {
             bucket.put(name.to_owned(), Bytes::new());

@@ -10,7 +10,7 @@ use ::backup::{
     shipper::{Aspect, Event, Settings},
 };
 use api::ids::RaftIndex;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::{
     Backup,
@@ -99,7 +99,7 @@ impl Trial<'_> {
 
 impl Backup {
     pub(in crate::cluster) fn check_rollbacks(&self) -> Result<(), Failure> {
-        let mut rng = self.rng.clone();
+        let mut rng = self.trial_rng();
         (0..TRIALS).try_for_each(|_| run_trial(&mut rng))
     }
 }

@@ -10,7 +10,7 @@ use ::backup::{
     revisions::{self, Choice, Earlier, Warning},
 };
 use api::ids::{RaftIndex, Term};
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::Backup;
 use crate::{
@@ -122,7 +122,7 @@ impl Backup {
         served: i64,
         now_ms: u64,
     ) -> Result<(), Failure> {
-        let mut rng = self.rng.clone();
+        let mut rng = self.trial_rng();
         for _ in 0..SERIES {
             let mut series = Series {
                 rng: &mut rng,

@@ -12,7 +12,7 @@ use api::{
     raftpb::Entry,
 };
 use bytes::Bytes;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::{EPOCH_MS, snapshot};
 use crate::{

@@ -16,7 +16,7 @@ use api::{
     raftpb::Entry,
 };
 use bytes::Bytes;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::{
     Backup, EPOCH_MS, Event, Incident, World,

@@ -11,7 +11,7 @@ use api::{
 use member_core::autopilot;
 use membership::{Member, Membership};
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Fleet, HOSTS, History, Mode};
 use crate::{

@@ -21,7 +21,7 @@ use member_core::snapshots;
 use membership::Member;
 use prost::Message;
 use raft_node::{bootstrap::BOOTSTRAP_TERM, bootstrap_entries};
-use rand::Rng;
+use rand::RngExt;
 use vfs::Fs;
 use wal::Wal;
 

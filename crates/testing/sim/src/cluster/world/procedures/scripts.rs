@@ -1,7 +1,7 @@
 //! The procedures. Each draws its variant, and the pauses between its steps.
 
 use ::repair::{reports::Fault, rules::advice::Remedy};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Fleet, History, Mode, checks::Cause};
 use crate::{

@@ -11,7 +11,7 @@ use api::{
     raftpb::ConfChange,
 };
 use raft_node::Input;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Fleet, HOSTS, History, Mode, ROUND_MS};
 use crate::{

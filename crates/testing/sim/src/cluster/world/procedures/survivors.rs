@@ -10,7 +10,7 @@ use ::repair::{
     },
 };
 use api::ids::{ClusterId, MemberId};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Fleet, History, Mode, checks::Cause};
 use crate::{
