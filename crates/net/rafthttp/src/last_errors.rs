@@ -1,6 +1,9 @@
 //! Keeps the last error in each direction between this member and each peer, for the doctor.
 
-use std::{collections::BTreeMap, fmt::Display, net::IpAddr, time::Duration};
+use std::{
+    collections::BTreeMap, fmt::Display, net::IpAddr, sync::atomic::Ordering::Relaxed,
+    time::Duration,
+};
 
 use api::{ids::MemberId, oxetcdpb::PeerError};
 use http::HeaderMap;
@@ -142,6 +145,17 @@ impl Transport {
             let cause = Flaw::of(error).map(Cause::CallerCertificate);
             self.shared.rejections.note(Caller::Host(host), LastError::new(&host, error, cause));
         }
+    }
+
+    /// Returns whether a peer has closed its streams, and its port has refused the last connection.
+    /// A refusal alone may come from a firewall.
+    pub fn is_gone(&self, id: MemberId) -> bool {
+        let is_refused = |last: &LastError| matches!(last.cause, Some(Cause::Refused));
+        let Some(peer) = self.peer(id).filter(|_| self.active_since(id).is_none()) else {
+            return false;
+        };
+        let status = &peer.pipe.status;
+        status.has_closed.load(Relaxed) && status.dial_error.lock().as_ref().is_some_and(is_refused)
     }
 
     /// Returns the last error of each direction that has not worked since.

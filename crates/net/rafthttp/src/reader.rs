@@ -1,7 +1,8 @@
 //! Requests a stream from a peer, reads messages from it, and reconnects when it is lost.
 
 use std::{
-    io::ErrorKind,
+    error::Error as _,
+    io::{self, ErrorKind},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -56,6 +57,17 @@ enum ReadError {
     Codec(#[from] codec::Error),
 }
 
+impl ReadError {
+    /// Returns whether the input has ended, as opposed to a reset or a timeout.
+    fn is_orderly(&self) -> bool {
+        let ReadError::Exchange(ExchangeError::Http(error)) = self else {
+            return matches!(self, ReadError::End);
+        };
+        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+        cause.is_some_and(|cause| cause.kind() == ErrorKind::UnexpectedEof)
+    }
+}
+
 impl Reader {
     /// Keeps the stream connected until the task is aborted.
     pub(crate) async fn run(self) {
@@ -95,6 +107,7 @@ impl Reader {
     async fn follow(&self, connection: Connection, body: Incoming) {
         let kind = self.kind.as_str();
         self.pipe.status.activate();
+        self.pipe.status.has_closed.store(false, Relaxed);
         tracing::info!(
             "stream-reader-type" = kind,
             "local-member-id" = %self.pipe.config.member,
@@ -103,6 +116,7 @@ impl Reader {
         );
 
         let error = self.read(connection, body).await;
+        self.pipe.status.has_closed.fetch_or(error.is_orderly(), Relaxed);
         conditions::client_warning!(
             "stream-reader-type" = kind,
             "local-member-id" = %self.pipe.config.member,

@@ -141,6 +141,16 @@ impl Redirect {
         self.method == Method::Watch
             && member.progress().is_cut_off()
             && !member.shared().membership().members().any(|it| it.is_learner)
+            && !(self.requires_leader && self.is_quorum_gone())
+    }
+
+    /// Returns whether so many voters have stopped that no member can have a leader.
+    fn is_quorum_gone(&self) -> bool {
+        let member = self.member();
+        let Some(transport) = member.status.network.transport() else { return false };
+        let voters: Vec<_> = member.shared().membership().voters().map(|it| it.id).collect();
+        let gone = voters.iter().filter(|id| transport.is_gone(**id)).count();
+        2 * gone >= voters.len()
     }
 
     fn refuse_if(&self, rule: impl FnOnce(&mut Returns, u64) -> bool) -> Result<(), Failure> {

@@ -197,11 +197,10 @@ async fn a_watch_moves_only_in_place_of_being_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_is_rejected_for_lack_of_a_leader_is_counted() {
+async fn streams_get_no_leader_and_are_counted_once_the_other_voters_have_stopped() {
     let (mut rig, follower, channel) = follower_of(Rig::serving(3)).await;
     let mut watches = WatchClient::new(channel);
-    let request =
-        || from_go(stream::pending::<WatchRequest>(), &["hasleader", "oxetcd-no-redirect"]);
+    let request = || from_go(stream::pending::<WatchRequest>(), &["hasleader"]);
     let mut open = watches.watch(request()).await.unwrap().into_inner();
 
     for number in rig.numbers_except(follower) {
