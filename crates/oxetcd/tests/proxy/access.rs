@@ -94,6 +94,19 @@ async fn the_streams_of_the_gateway_end_when_their_user_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_observer_ends_when_its_password_changes() {
+    let (member, root, user) = with_user(&[]).await;
+    root.put(put_request("e/1", "leader")).await.unwrap();
+    let mut observe =
+        stream_of(&member, &user, "POST /v3/election/observe", r#"{"name":"ZQ=="}"#).await;
+
+    set_password(&root, "u", "new").await;
+    root.put(put_request("e/1", "secret")).await.unwrap();
+    let line = observe.chunk().await.unwrap();
+    assert!(line.contains("invalid auth token"), "{line}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_of_the_v2_api_ends_when_its_user_is_deleted() {
     let member = Process::member(&["--bcrypt-cost=4", "--enable-v2"]);
     let host = member.address();

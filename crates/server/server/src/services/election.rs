@@ -2,7 +2,7 @@
 //! (`docs/internals/spec/grpc.md`, section 10).
 
 use api::{
-    error::Code,
+    error::{Code, Error},
     etcdserverpb::{ResponseHeader, TxnRequest},
     kv::RawKeyValue,
     mvccpb::event::EventType,
@@ -76,7 +76,7 @@ pub(crate) async fn observe(
     let session = Session::new(member, caller);
     let (leaders, stream) = mpsc::channel(OBSERVED_MAX);
     let prefix = prefix_of(&request.name);
-    let mut observer = Observer { session, prefix, leaders: leaders.clone() };
+    let mut observer = Observer { session, prefix, leaders: leaders.clone(), password: None };
     executor::spawn(async move {
         tokio::select! {
             () = leaders.closed() => {}
@@ -130,11 +130,14 @@ struct Observer {
     session: Session,
     prefix: Bytes,
     leaders: mpsc::Sender<Result<LeaderResponse>>,
+    /// The hash of the password with which the client has logged in.
+    password: Option<Bytes>,
 }
 
 impl Observer {
     async fn run(&mut self) -> Result<()> {
         let lasting = self.session.lasting().await?;
+        self.password = lasting.password().await?;
         let mut response = self.session.range(first_created(&self.prefix)).await?;
         self.session = lasting;
 
@@ -185,6 +188,11 @@ impl Observer {
         if self.session.member.auth.ends_watches {
             let range = KeyRange::new(self.prefix.clone(), prefix_end(&self.prefix));
             self.session.check(|permit| permit.auth.check_read(permit.who, &range)).await?;
+            if self.password.is_some()
+                && self.session.password().await?.is_some_and(|now| Some(now) != self.password)
+            {
+                return Err(Error::InvalidAuthToken.into());
+            }
         }
 
         let header = Some(self.session.member.status.header(revision));

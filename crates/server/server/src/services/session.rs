@@ -62,6 +62,14 @@ impl Session {
         })
     }
 
+    /// Returns the hash of the user's current password, unless a certificate names the user.
+    pub(super) async fn password(&self) -> Result<Option<Bytes>> {
+        let who = self.member.auth.identify(&self.caller).await.map_err(as_unknown)?;
+        let who = who.filter(|_| self.member.auth.certified_user(&self.caller).is_none());
+        let auth = self.member.shared().auth();
+        Ok(who.and_then(|who| auth.user(&who.user).map(|user| user.password_hash())))
+    }
+
     /// Makes a request. A lasting session repeats it if a change to users or roles overtook it, in
     /// which case it had no effect.
     async fn request<T, F: Future<Output = Result<T>>>(&self, send: impl Fn() -> F) -> Result<T> {
