@@ -231,27 +231,37 @@ fn members_and_proxies_announce_no_setting_that_java_reads_as_negative() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn serializable_reads_are_cached_until_a_write_through_the_proxy() {
-    let member = Process::member(&[]);
+async fn serializable_reads_are_cached_until_a_write() {
+    let mut member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let direct = client_of(&member).await;
     let proxied = client_of(&proxy).await;
     proxied.put(put_request("a", "1")).await.unwrap();
     assert_eq!(value(&proxied, "a", false).await, "1");
-    direct.put(put_request("a", "2")).await.unwrap();
     assert_eq!(value(&proxied, "a", true).await, "1");
-    assert_eq!(value(&proxied, "a", false).await, "2");
-    assert_eq!(value(&proxied, "a", true).await, "2");
+    assert_eq!(value(&proxied, "a", true).await, "1");
     proxied.put(put_request("a", "3")).await.unwrap();
     assert_eq!(value(&proxied, "a", true).await, "3");
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_cache_hits_total 2");
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_cache_misses_total 1");
+
+    direct.put(put_request("a", "2")).await.unwrap();
+    let until = Instant::now() + PATIENCE;
+    while value(&proxied, "a", true).await != "2" {
+        assert!(Instant::now() < until, "the read stays in the cache");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+
     for path in ["/health", "/proxy/health"] {
         let health = (200, r#"{"health":"true","reason":""}"#.to_owned());
         assert_eq!(healthy(proxy.port(), path), health, "{path}");
     }
     assert!(get(proxy.port(), "/metrics").1.contains("etcd_server_has_leader 1"));
     assert_eq!(get(proxy.port(), "/version").0, 404);
+
+    member.kill();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(value(&proxied, "a", true).await, "2");
 }
 
 #[tokio::test(flavor = "multi_thread")]

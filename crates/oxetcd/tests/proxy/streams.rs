@@ -5,15 +5,20 @@ use std::time::Instant;
 use api::{
     etcdserverpb::{
         AuthenticateRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-        WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+        RangeRequest, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
         watch_request::RequestUnion,
     },
     method::Method,
 };
 use bytes::{Buf as _, Bytes, BytesMut};
-use cluster::{connection::renewed_ttls, process::PATIENCE, requests::put_request};
+use cluster::{
+    connection::renewed_ttls,
+    process::{PATIENCE, Signal},
+    requests::put_request,
+};
 use prost::Message;
 use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
     time::timeout,
 };
@@ -256,4 +261,62 @@ async fn renewals_that_require_a_leader_fail_without_one() {
         let call = Call::open_with(&proxy, Method::LeaseKeepAlive, HAS_LEADER).await;
         assert_eq!(call.status().await, "14");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_proxy_ends_its_watches_and_delivers_a_large_response() {
+    let member = Process::member(&[]);
+    let client = client_of(&member).await;
+    for number in 0..3 {
+        client.put(put_request(&format!("k{number}"), "x".repeat(1 << 20))).await.unwrap();
+    }
+    let mut proxy = proxy_of(&member.address(), &[]);
+    let mut watch = Call::open(&proxy, Method::Watch, None).await;
+    assert!(watch.ask(create(1)).await.created);
+
+    let socket = TcpStream::connect(proxy.address()).await.unwrap();
+    let (mut calls, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    let head = http::Request::post(format!("http://{}{}", proxy.address(), Method::Range.path()));
+    let head = head.header("content-type", "application/grpc").body(()).unwrap();
+    let (response, mut requests) = calls.send_request(head, false).unwrap();
+    let all = RangeRequest { range_end: "l".into(), ..client::kv::get("k") };
+    requests.send_data(framed(all), true).unwrap();
+    // Flow control holds back most of the response until the stop has begun.
+    let mut body = response.await.unwrap().into_body();
+
+    proxy.child.signal(Signal::TERM).unwrap();
+    assert_eq!(watch.status().await, "14");
+    let mut received = 0;
+    while let Some(data) = body.data().await.transpose().unwrap() {
+        received += data.len();
+        body.flow_control().release_capacity(data.len()).unwrap();
+    }
+    assert!(received > 3 << 20, "{received}");
+    assert_eq!(body.trailers().await.unwrap().unwrap()["grpc-status"], "0");
+    assert!(proxy.wait().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_gateway_delivers_what_the_member_has_sent() {
+    const BYTES: usize = 16 << 20;
+    let member = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = member.local_addr().unwrap().to_string();
+    let arguments = ["gateway", "start", "--endpoints", &endpoint, "--listen-addr=127.0.0.1:{0}"];
+    let mut gateway = Process::start(arguments.map(str::to_owned).to_vec(), "ready to proxy");
+    let mut client = TcpStream::connect(gateway.address()).await.unwrap();
+    let (mut served, _) = member.accept().await.unwrap();
+    tokio::spawn(async move {
+        served.write_all(&vec![7; BYTES]).await.unwrap();
+        tokio::io::copy(&mut served, &mut tokio::io::sink()).await
+    });
+    client.read_u8().await.unwrap();
+
+    gateway.child.signal(Signal::TERM).unwrap();
+    gateway.wait_for("received signal");
+    client.write_all(b"a window update").await.unwrap();
+    let rest = tokio::io::copy(&mut client, &mut tokio::io::sink()).await.unwrap();
+    assert_eq!(rest + 1, BYTES as u64);
+    drop(client);
+    assert!(gateway.wait().success());
 }

@@ -6,13 +6,13 @@
 
 mod pick;
 
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{future::pending, io, pin::pin, sync::Arc, time::Duration};
 
 use go_flags::flag::{Flag, Flags, Kind};
 use pick::{Remote, Remotes};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncWriteExt as _, copy, sink},
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink},
     net::{
         TcpListener, TcpStream,
         tcp::{ReadHalf, WriteHalf},
@@ -24,6 +24,7 @@ use crate::{
     discover::discover,
     hosts,
     report::{Failure, notify_ready},
+    stop::{self, Stop},
 };
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -32,6 +33,9 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 /// The retry interval if `--retry-delay` is zero.
 const DEFAULT_RETRY: Duration = Duration::from_secs(5 * 60);
 const MIN_RETRY: Duration = Duration::from_millis(10);
+/// The silence of a member after which a stopping gateway closes a connection.
+const QUIET: Duration = Duration::from_secs(1);
+const BUFFER_BYTES: usize = 8 << 10;
 
 /// The flags of `etcd gateway start`.
 pub(crate) const FLAGS: &[Flag] = &[
@@ -59,17 +63,16 @@ pub(crate) const FLAGS: &[Flag] = &[
     ),
 ];
 
-/// Runs the gateway. Returns only if it fails.
-pub(crate) fn start(flags: &Flags) -> Result<Infallible, Failure> {
+/// Runs the gateway until it is stopped or fails.
+pub(crate) fn start(flags: &Flags) -> Result<(), Failure> {
     logging::Logger::stderr().install();
     let args: Vec<String> =
         std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
     tracing::info!(args = %logging::strings(&args), "Running: ");
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    runtime.map_err(Failure::of)?.block_on(run(flags))
+    stop::block_on(run(flags))
 }
 
-async fn run(flags: &Flags) -> Result<Infallible, Failure> {
+async fn run(flags: &Flags) -> Result<(), Failure> {
     let found = discover(flags, "trusted-ca-file").await?;
     let remotes = match found.is_empty() {
         true => parse_endpoints(flags.list("endpoints"))?,
@@ -82,17 +85,17 @@ async fn run(flags: &Flags) -> Result<Infallible, Failure> {
     }
     let listener =
         tls::listen(address, tls::ListenOptions::default()).await.map_err(Failure::of)?;
-    let addresses: Vec<&str> = remotes.iter().map(|remote| remote.address.as_str()).collect();
-    notify_ready();
-    tracing::info!(
-        endpoints = %logging::strings(&addresses),
-        "ready to proxy client requests"
-    );
     let retry = match flags.signed_duration("retry-delay") {
         zero if zero.is_zero() => DEFAULT_RETRY,
         delay => delay.to_std().max(MIN_RETRY),
     };
-    Err(Failure::of(serve(listener, remotes, retry).await))
+    stop::serve(async |stop| {
+        let addresses: Vec<&str> = remotes.iter().map(|remote| remote.address.as_str()).collect();
+        notify_ready();
+        tracing::info!(endpoints = %logging::strings(&addresses), "ready to proxy client requests");
+        serve(listener, remotes, retry, stop).await
+    })
+    .await
 }
 
 /// Parses `--endpoints` into members of equal priority. The scheme is ignored, and a missing host
@@ -138,13 +141,18 @@ async fn check(listen: &str, remotes: &[Remote]) -> Result<(), Failure> {
 }
 
 /// Accepts connections until the listener fails permanently.
-async fn serve(listener: TcpListener, remotes: Vec<Remote>, retry: Duration) -> io::Error {
+async fn serve(
+    listener: TcpListener,
+    remotes: Vec<Remote>,
+    retry: Duration,
+    stop: Stop,
+) -> io::Error {
     let remotes = Arc::new(Remotes::new(remotes));
     tokio::spawn(monitor(remotes.clone(), retry));
     loop {
         match listener.accept().await {
             Ok((socket, _)) => {
-                tokio::spawn(forward(socket, remotes.clone(), retry));
+                tokio::spawn(forward(socket, remotes.clone(), retry, stop.clone()));
             }
             Err(error) if is_permanent(&error) => return error,
             Err(error) => {
@@ -160,22 +168,51 @@ fn is_permanent(error: &io::Error) -> bool {
 }
 
 /// Connects to a member, and copies data in both directions until both sides have closed.
-async fn forward(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration) {
+async fn forward(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration, stop: Stop) {
     let Some(mut member) = connect(&remotes, retry).await else { return };
     tune(&client);
     let (from_client, to_client) = client.split();
     let (from_member, to_member) = member.split();
-    tokio::join!(relay(from_client, to_member), relay(from_member, to_client));
+    let requests = relay(from_client, to_member, pending());
+    let responses = relay(from_member, to_client, stop.clone().begun());
+    tokio::join!(requests, responses);
 }
 
 /// Copies one direction. After a failure it reads on, because closing a socket that still receives
 /// data would reset it, and discard the rest of the other direction.
-async fn relay(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) {
-    let copied = copy(&mut from, &mut to).await;
+async fn relay(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, stop: impl Future<Output = ()>) {
+    let copied = copy_until_quiet(&mut from, &mut to, stop).await;
     let _gone = to.shutdown().await;
     if let Err(error) = copied {
         tracing::debug!(%error, "connection ended");
         let _gone = copy(&mut from, &mut sink()).await;
+    }
+}
+
+/// Copies until the input ends, or until it pauses after `stop`. The gateway cannot see where a
+/// response ends, and a pause is the nearest sign.
+async fn copy_until_quiet(
+    from: &mut ReadHalf<'_>,
+    to: &mut WriteHalf<'_>,
+    stop: impl Future<Output = ()>,
+) -> io::Result<()> {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut stop = pin!(stop);
+    let mut is_stopping = false;
+    loop {
+        let count = tokio::select! {
+            biased;
+            count = from.read(&mut buffer) => count?,
+            () = &mut stop, if !is_stopping => {
+                is_stopping = true;
+                continue;
+            }
+            () = async { tokio::time::sleep(QUIET).await }, if is_stopping => 0,
+        };
+        if count == 0 {
+            return Ok(());
+        }
+        to.write_all(&buffer[..count]).await?;
     }
 }
 

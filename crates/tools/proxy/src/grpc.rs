@@ -27,18 +27,20 @@ mod security;
 mod upstream;
 mod watch;
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use client::{client::Client, endpoint::Endpoint};
 use go_flags::flag::Flags;
 use listener::Listener;
 use options::Options;
 use proxy::{Proxy, Surface};
+use tokio::task::JoinSet;
 use upstream::Upstream;
 
 use crate::{
     discover::discover,
     report::{Failure, notify_ready},
+    stop,
 };
 
 pub(crate) use options::FLAGS;
@@ -46,15 +48,14 @@ pub(crate) use options::FLAGS;
 /// The timeout for the first connection and for fetching a token.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the proxy. Returns only if it fails.
-pub(crate) fn start(flags: &Flags) -> Result<Infallible, Failure> {
+/// Runs the proxy until it is stopped or fails.
+pub(crate) fn start(flags: &Flags) -> Result<(), Failure> {
     let options = Options::read(flags)?;
     logging::Logger::open(&options.log()).map_err(Failure::of)?.install();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    runtime.map_err(Failure::of)?.block_on(run(flags, &options))
+    stop::block_on(run(flags, &options))
 }
 
-async fn run(flags: &Flags, options: &Options) -> Result<Infallible, Failure> {
+async fn run(flags: &Flags, options: &Options) -> Result<(), Failure> {
     let server_tls = security::ServerTls::open(options)?;
     let listener = Listener::bind(&options.listen_addr, server_tls.acceptor.clone()).await?;
     tracing::info!(address = options.listen_addr, "listening for gRPC proxy client requests");
@@ -76,14 +77,17 @@ async fn run(flags: &Flags, options: &Options) -> Result<Infallible, Failure> {
         recover_order(&upstream).await;
     }
     let proxy = Arc::new(Proxy::new(upstream, options, &server_tls)?);
-    tracing::info!(address = options.listen_addr, "started gRPC proxy");
-    notify_ready();
-    if let Some(listener) = metrics_listener {
-        tracing::info!("gRPC proxy server metrics URL serving");
-        tokio::spawn(listener::serve(listener, proxy.clone(), Surface::Metrics));
-    }
-    let error = listener::serve(listener, proxy, Surface::Client).await;
-    Err(Failure::of(error))
+    stop::serve(async |stop| {
+        tracing::info!(address = options.listen_addr, "started gRPC proxy");
+        notify_ready();
+        let mut metrics = JoinSet::new();
+        if let Some(listener) = metrics_listener {
+            tracing::info!("gRPC proxy server metrics URL serving");
+            metrics.spawn(listener::serve(listener, proxy.clone(), Surface::Metrics, stop.clone()));
+        }
+        listener::serve(listener, proxy, Surface::Client, stop).await
+    })
+    .await
 }
 
 async fn connect(flags: &Flags, options: &Options) -> Result<Client, Failure> {

@@ -11,8 +11,9 @@ mod gateway;
 mod grpc;
 mod hosts;
 mod report;
+mod stop;
 
-use std::{convert::Infallible, ffi::OsString, process::ExitCode};
+use std::{ffi::OsString, process::ExitCode};
 
 use go_flags::flag::{Flag, Flags};
 
@@ -26,7 +27,7 @@ struct Program {
     name: &'static str,
     about: &'static str,
     flags: &'static [Flag],
-    start: fn(&Flags) -> Result<Infallible, Failure>,
+    start: fn(&Flags) -> Result<(), Failure>,
 }
 
 const PROGRAMS: &[Program] = &[
@@ -49,8 +50,7 @@ pub fn is_command(word: &str) -> bool {
     PROGRAMS.iter().any(|program| program.name == word)
 }
 
-/// Runs `etcd gateway` or `etcd grpc-proxy`, as the first argument selects. Returns only if it
-/// fails or prints help.
+/// Runs `etcd gateway` or `etcd grpc-proxy`, as the first argument selects.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let program = args.first().and_then(|word| PROGRAMS.iter().find(|p| p.name == word));
@@ -87,7 +87,10 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
         Ok(Some((flags, notices))) => {
             let log = logging::Logger::stderr();
             notices.iter().chain(&logging::unknown_zone()).for_each(|notice| log.write(notice));
-            let Err(failure) = (program.start)(&flags);
+            let Err(failure) = (program.start)(&flags) else {
+                logging::written();
+                return ExitCode::SUCCESS;
+            };
             match failure {
                 Failure::Out(text) => {
                     logging::written();

@@ -92,6 +92,7 @@ impl Broadcasts {
             watched: watched.clone(),
             caller: caller.clone(),
             number,
+            is_resuming: state == State::Resuming,
         };
         let task = tokio::spawn(feed.run(receiver.next_revision));
         registry.insert(watched, Broadcast::new(number, state, receiver, task));

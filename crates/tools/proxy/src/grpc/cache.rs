@@ -1,8 +1,8 @@
 //! Caches range responses for later serializable reads with the same request and token.
 //!
 //! The least recently used entry is evicted first. A write through this proxy invalidates the
-//! entries that it affects. Other writes do not, because a serializable read may be stale. A
-//! response is not cached if such a write happened while it was being read.
+//! entries that it affects. A response is not cached if such a write happened while it was being
+//! read. Other writes make all older entries [expire](Cache::expire).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -98,6 +98,16 @@ impl Cache {
     pub(crate) fn clear(&self) {
         let mut inner = self.0.lock();
         *inner = Inner { clock: inner.clock, compacted: inner.compacted, ..Inner::default() };
+    }
+
+    /// Removes the entries that were read before the cluster had reached `revision`.
+    pub(crate) fn expire(&self, revision: i64) {
+        let mut inner = self.0.lock();
+        let is_old = |entry: &Entry| entry.response.header.is_none_or(|it| it.revision < revision);
+        let old = inner.entries.iter().filter(|(_, entry)| is_old(entry));
+        for key in Vec::from_iter(old.map(|(key, _)| key.clone())) {
+            inner.remove(&key);
+        }
     }
 
     /// Notes a compaction, so that reads of earlier revisions fail.

@@ -1,10 +1,14 @@
 //! Tracks whether the cluster has a leader, through a watch that requires one and fails without
 //! one. That watch has no token, so it also shows whether authentication is enabled. The cache is
 //! then emptied at every attempt, because the proxy cannot see when a client loses its access.
+//! Otherwise the cache is compared with the cluster's revision.
 
 use std::{sync::Arc, time::Duration};
 
-use api::{error::Error as Etcd, etcdserverpb::WatchCreateRequest};
+use api::{
+    error::Error as Etcd,
+    etcdserverpb::{RangeRequest, WatchCreateRequest},
+};
 use client::{error::Error, watch::Watcher};
 use tokio::{
     sync::watch,
@@ -21,6 +25,8 @@ const REVISION: i64 = i64::MAX - 2;
 const RETRY: Duration = Duration::from_millis(100);
 /// The interval between attempts if the cluster denies permission for the watch.
 const DENIED_RETRY: Duration = Duration::from_secs(1);
+/// The interval between comparisons of the cache with the cluster's revision.
+const EXPIRY: Duration = Duration::from_secs(1);
 /// How long the other members are asked after one has lost the leader.
 const SEARCH: Duration = Duration::from_secs(1);
 /// The interval between those attempts.
@@ -84,16 +90,38 @@ async fn end_of(mut watcher: Watcher) -> Option<Error> {
     }
 }
 
+/// Drops the cached responses that writes behind the proxy may have outdated. While no member
+/// responds, the cache keeps serving.
+async fn expire(upstream: &Upstream, cache: &Cache) -> ! {
+    loop {
+        sleep(EXPIRY).await;
+        if cache.len() == 0 {
+            continue;
+        }
+        let request = RangeRequest { serializable: true, ..client::kv::get(KEY) };
+        if let Ok(Ok(response)) = timeout(EXPIRY, upstream.range(&Caller::default(), request)).await
+        {
+            cache.expire(response.header.map_or(0, |header| header.revision));
+        }
+    }
+}
+
 async fn track(upstream: Arc<Upstream>, cache: Arc<Cache>, known: watch::Sender<bool>) {
     let mut proof = probe(&upstream).await;
     loop {
         known.send_replace(proof.is_some());
         proof = match proof {
-            Some(Proof::Watching(watcher)) => match end_of(watcher).await {
-                // Authentication has been enabled.
-                Some(Error::Refused(_)) => Some(Proof::Denied),
-                _ => search(&upstream).await,
-            },
+            Some(Proof::Watching(watcher)) => {
+                let end = tokio::select! {
+                    end = end_of(watcher) => end,
+                    never = expire(&upstream, &cache) => never,
+                };
+                match end {
+                    // Authentication has been enabled.
+                    Some(Error::Refused(_)) => Some(Proof::Denied),
+                    _ => search(&upstream).await,
+                }
+            }
             Some(Proof::Denied) => {
                 cache.clear();
                 sleep(DENIED_RETRY).await;

@@ -11,7 +11,7 @@ use super::{
     proxy::{Proxy, ProxyConnection, Surface},
     security::ServerTls,
 };
-use crate::report::Failure;
+use crate::{report::Failure, stop::Stop};
 
 pub(crate) struct Listener {
     socket: TcpListener,
@@ -48,7 +48,12 @@ impl Listener {
 }
 
 /// Accepts connections until the listener fails permanently.
-pub(crate) async fn serve(listener: Listener, proxy: Arc<Proxy>, surface: Surface) -> io::Error {
+pub(crate) async fn serve(
+    listener: Listener,
+    proxy: Arc<Proxy>,
+    surface: Surface,
+    stop: Stop,
+) -> io::Error {
     let Listener { socket, acceptor } = listener;
     loop {
         let stream = match socket.accept().await {
@@ -64,7 +69,7 @@ pub(crate) async fn serve(listener: Listener, proxy: Arc<Proxy>, surface: Surfac
         let _ = stream.set_nodelay(true);
         let acceptor = acceptor.clone();
         let proxy = proxy.clone();
-        tokio::spawn(serve_connection(stream, acceptor, proxy, surface));
+        tokio::spawn(serve_connection(stream, acceptor, proxy, surface, stop.clone()));
     }
 }
 
@@ -73,9 +78,13 @@ async fn serve_connection(
     acceptor: Acceptor,
     proxy: Arc<Proxy>,
     surface: Surface,
+    stop: Stop,
 ) {
     let remote = stream.peer_addr().ok();
-    let accepted = tokio::time::timeout(SILENCE, acceptor.accept(stream)).await;
+    let accepted = tokio::select! {
+        accepted = tokio::time::timeout(SILENCE, acceptor.accept(stream)) => accepted,
+        () = stop.clone().begun() => return,
+    };
     let (stream, identity) = match accepted {
         Ok(Ok(accepted)) => accepted,
         Ok(Err(error)) if !error.error.is_closed() => {
@@ -88,7 +97,8 @@ async fn serve_connection(
         Err(_) => return,
     };
     let settings = proxy.connections;
-    let connection = ProxyConnection { proxy, surface, encrypted: identity.is_tls };
+    let connection =
+        ProxyConnection { proxy, surface, encrypted: identity.is_tls, stop: stop.clone() };
     if let Err(error) =
         http_stack::serve(stream, remote, connection, Extensions::new(), &settings).await
     {

@@ -1,4 +1,4 @@
-//! Ends the calls of the proxy: rewrites tonic's errors, closes streams at their deadline, and
+//! Ends the calls of the proxy: rewrites tonic's errors, closes streams at their cutoff, and
 //! reports each call's status.
 
 use std::{
@@ -10,13 +10,15 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response};
 use http_stack::grpc::{too_large, unknown_encoding, unknown_method};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use tokio::time::Sleep;
 use tonic::{Code, Status, body::Body};
 
 use super::forward::REQUEST_MAX;
 
 /// The error text of a call whose deadline has passed.
 pub(crate) const EXPIRED: &str = "context deadline exceeded";
+
+/// Resolves to the status with which a call ends early.
+pub(crate) type Cutoff = Pin<Box<dyn Future<Output = Status> + Send>>;
 
 /// Replaces the errors of tonic's own layers with those of etcd's gRPC library. `encoding` is that
 /// of the request.
@@ -57,17 +59,17 @@ impl Outcome {
     }
 
     /// Takes the status from the headers of a response, or later from its trailers. The body is
-    /// closed early when `expiry` resolves.
+    /// closed early when `cutoff` resolves.
     pub(crate) fn follow(
         mut self,
         response: Response<Body>,
-        expiry: Option<Pin<Box<Sleep>>>,
+        cutoff: Option<Cutoff>,
     ) -> Response<Body> {
         if response.headers().contains_key(Status::GRPC_STATUS) {
             self.end(response.headers());
             return response;
         }
-        response.map(|body| Body::new(Ending { body, expiry, outcome: self }))
+        response.map(|body| Body::new(Ending { body, cutoff, outcome: self }))
     }
 
     fn end(&mut self, headers: &HeaderMap) {
@@ -88,7 +90,7 @@ impl Drop for Outcome {
 /// A response body whose trailers decide the outcome of its call.
 struct Ending {
     body: Body,
-    expiry: Option<Pin<Box<Sleep>>>,
+    cutoff: Option<Cutoff>,
     outcome: Outcome,
 }
 
@@ -100,10 +102,12 @@ impl HttpBody for Ending {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = if self.expiry.take_if(|timer| timer.as_mut().poll(cx).is_ready()).is_some() {
-            Some(Err(Status::deadline_exceeded(EXPIRED)))
-        } else {
-            ready!(Pin::new(&mut self.body).poll_frame(cx))
+        let frame = match self.cutoff.as_mut().map(|cutoff| cutoff.as_mut().poll(cx)) {
+            Some(Poll::Ready(status)) => {
+                self.cutoff = None;
+                Some(Err(status))
+            }
+            _ => ready!(Pin::new(&mut self.body).poll_frame(cx)),
         };
         let Some(frame) = frame else { return Poll::Ready(None) };
 

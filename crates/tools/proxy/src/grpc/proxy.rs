@@ -1,6 +1,6 @@
 //! Routes the proxy's requests to its services and HTTP endpoints.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use api::{
     etcdserverpb::{kv_server::KvServer, lease_server::LeaseServer, watch_server::WatchServer},
@@ -28,13 +28,13 @@ use super::{
     lease::LeaseProxy,
     metrics::Metrics,
     options::Options,
-    outcome::{EXPIRED, Outcome, translate},
+    outcome::{Cutoff, EXPIRED, Outcome, translate},
     register::ProxyList,
     security::{ServerTls, to_metrics},
     upstream::Upstream,
     watch::WatchProxy,
 };
-use crate::report::Failure;
+use crate::{report::Failure, stop::Stop};
 
 /// What a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,11 +130,12 @@ impl Proxy {
         self: &Arc<Self>,
         surface: Surface,
         encrypted: bool,
+        stop: &Stop,
         request: Request<Incoming>,
     ) -> Response<Body> {
         if surface == Surface::Client && request.version() == Version::HTTP_2 {
             return match is_call(&request) {
-                true => self.call(request.map(Body::new)).await,
+                true => self.call(request.map(Body::new), stop).await,
                 false => not_grpc(request.headers().get(header::CONTENT_TYPE)),
             };
         }
@@ -171,7 +172,7 @@ impl Proxy {
         self.own_client.get_or_try_init(|| Client::new(config)).await.ok()
     }
 
-    async fn call(self: &Arc<Self>, request: Request<Body>) -> Response<Body> {
+    async fn call(self: &Arc<Self>, request: Request<Body>, stop: &Stop) -> Response<Body> {
         let path = request.uri().path().to_owned();
         let method = go_text::protojson::method(&path);
         let is_stream = method.is_some_and(|method| method.server_streams);
@@ -185,21 +186,21 @@ impl Proxy {
             let (service, name) = split_path(method.path);
             self.count([kind, service, name])
         });
-        let mut expiry = grpc::deadline(request.headers()).map(tokio::time::sleep).map(Box::pin);
+        let mut cutoff = cutoff(&path, is_stream, grpc::deadline(request.headers()), stop);
         let encoding = request.headers().get(ENCODING).cloned();
         let called = self.dispatch(&path, is_stream, request);
-        let mut response = match &mut expiry {
+        let mut response = match &mut cutoff {
             None => called.await,
-            Some(expiry) => tokio::select! {
+            Some(cutoff) => tokio::select! {
                 // The upstream call expires at about the same time, but may report another status.
                 biased;
-                () = expiry => late(&path, is_stream).into_http(),
+                status = cutoff => status.into_http(),
                 response = called => response,
             },
         };
         translate(&path, encoding.as_ref(), response.headers_mut());
         match outcome {
-            Some(outcome) => outcome.follow(response, expiry.filter(|_| is_stream)),
+            Some(outcome) => outcome.follow(response, cutoff.filter(|_| is_stream)),
             None => response,
         }
     }
@@ -265,13 +266,14 @@ pub(crate) struct ProxyConnection {
     pub(crate) surface: Surface,
     /// Whether the connection has TLS.
     pub(crate) encrypted: bool,
+    pub(crate) stop: Stop,
 }
 
 impl Application for ProxyConnection {
     type Method = Infallible;
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
-        self.proxy.route(self.surface, self.encrypted, request).await
+        self.proxy.route(self.surface, self.encrypted, &self.stop, request).await
     }
 
     fn method(&self, _: &Head) -> Option<Infallible> {
@@ -294,9 +296,8 @@ impl Application for ProxyConnection {
         match method {}
     }
 
-    /// The proxy has no graceful shutdown.
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
-        std::future::pending()
+        self.stop.clone().begun()
     }
 }
 
@@ -316,10 +317,30 @@ fn may_revoke_access(path: &str) -> bool {
     methods.iter().any(|method| method.path() == path)
 }
 
+/// Returns what ends a call early: its deadline, and the proxy's stop if it might never end.
+fn cutoff(path: &str, is_stream: bool, limit: Option<Duration>, stop: &Stop) -> Option<Cutoff> {
+    use Method::{Campaign, HealthWatch, LeaseKeepAlive, Lock, Observe, Watch};
+    let method = Method::find(path);
+    let is_endless =
+        matches!(method, Some(Watch | LeaseKeepAlive | Observe | HealthWatch | Lock | Campaign));
+    if limit.is_none() && !is_endless {
+        return None;
+    }
+
+    let expiry = tokio::time::sleep(limit.unwrap_or(Duration::MAX));
+    let stop = stop.clone();
+    Some(Box::pin(async move {
+        tokio::select! {
+            () = expiry => late(method, is_stream),
+            () = stop.begun(), if is_endless => Status::unavailable("the gRPC proxy is stopping"),
+        }
+    }))
+}
+
 /// Returns the status of a call at its deadline. Go's client repeats a call that fails with
 /// DeadlineExceeded before its own deadline, which a write that was passed on does not allow.
-fn late(path: &str, is_stream: bool) -> Status {
-    match is_stream || Method::find(path).is_some_and(is_repeatable) {
+fn late(method: Option<Method>, is_stream: bool) -> Status {
+    match is_stream || method.is_some_and(is_repeatable) {
         true => Status::deadline_exceeded(EXPIRED),
         false => Status::unavailable(api::error::Error::Timeout.message()),
     }
@@ -361,12 +382,12 @@ mod tests {
     fn a_write_at_its_deadline_gets_a_status_that_no_client_repeats() {
         let writes = ["KV/Put", "KV/DeleteRange", "KV/Txn", "KV/Compact", "Lease/LeaseGrant"];
         for method in writes {
-            let status = late(&format!("/etcdserverpb.{method}"), false);
+            let status = late(Method::find(&format!("/etcdserverpb.{method}")), false);
             assert_eq!(status.code(), Code::Unavailable, "{method}");
             assert_eq!(status.message(), "etcdserver: request timed out");
         }
-        assert_eq!(late("/etcdserverpb.KV/Range", false).code(), Code::DeadlineExceeded);
-        assert_eq!(late("/etcdserverpb.Watch/Watch", true).code(), Code::DeadlineExceeded);
+        assert_eq!(late(Some(Method::Range), false).code(), Code::DeadlineExceeded);
+        assert_eq!(late(Some(Method::Watch), true).code(), Code::DeadlineExceeded);
     }
 
     #[test]

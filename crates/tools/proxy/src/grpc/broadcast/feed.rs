@@ -32,6 +32,8 @@ pub(super) struct Feed {
     pub(super) watched: WatchedRange,
     pub(super) caller: Caller,
     pub(super) number: u64,
+    /// Whether its first watcher was created on another broadcast.
+    pub(super) is_resuming: bool,
 }
 
 /// What the task does after a response.
@@ -78,12 +80,13 @@ impl Feed {
             if response.failure.as_ref().is_some_and(|failure| failure.is(Etcd::NoLeader)) {
                 return Continue(());
             }
-            if *is_created && response.failure.as_ref().is_some_and(needs_login) {
+            let is_known = *is_created || self.is_resuming;
+            if is_known && response.failure.as_ref().is_some_and(needs_login) {
                 return self.log_out();
             }
             let mut shared = self.share(response);
             // A refusal is a response that both creates and cancels.
-            shared.created = shared.canceled && !*is_created;
+            shared.created = shared.canceled && !is_known;
             *is_created = true;
             self.deliver(shared).await?;
         }
@@ -166,7 +169,7 @@ impl Feed {
 
     /// Does the part of a delivery that needs no waiting, under the lock.
     fn try_deliver(&self, shared: &Shared) -> Next {
-        let Feed { broadcasts, watched, caller, number } = self;
+        let Feed { broadcasts, watched, caller, number, .. } = self;
         let mut registry = broadcasts.registry.lock();
         let Some(broadcast) = registry.find(watched, *number) else { return Next::End };
         if !shared.requested {
