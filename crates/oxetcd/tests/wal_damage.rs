@@ -188,6 +188,19 @@ fn a_start_repairs_either_meta_page_also_after_a_defragmentation() {
 }
 
 #[test]
+fn a_start_repairs_a_meta_page_with_a_corrupt_version() {
+    let mut member = member_with_writes();
+    for page in 0..2 {
+        member.terminate();
+        let file = fs::File::options().write(true).open(member.path(BACKEND)).unwrap();
+        file.write_all_at(&[3], page * 4096 + 20).unwrap();
+        member.restart();
+        assert!(member.log().contains("repaired a corrupt meta page"), "{}", member.log());
+        member.check("ctl get old", 0, "old\n1\n");
+    }
+}
+
+#[test]
 fn a_start_repairs_the_newer_meta_page_after_a_recovery() {
     let mut member = member_with_writes();
     member.check("ctl put bad <VALUE>", 0, "OK");

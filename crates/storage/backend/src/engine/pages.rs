@@ -20,7 +20,7 @@ use super::{
     error::io as io_error,
     layout::{
         DATABASES, FREE_LIST, HEADER, LAST_PAGE, MAGIC, META, META_BYTES, PAGE_BYTES, ROOT,
-        TRANSACTION, u16_at, u32_at, u64_at,
+        TRANSACTION, VERSION, u16_at, u32_at, u64_at,
     },
     store::ACTIVE,
 };
@@ -263,7 +263,8 @@ impl Pages<'_> {
             file.read_exact_at(&mut first, at)?;
 
             let meta = &first[HEADER..];
-            if u16_at(&first, 10) != META || u32_at(meta, 0) != MAGIC {
+            if u16_at(&first, 10) != META || (u32_at(meta, 0), u32_at(meta, 4)) != (MAGIC, VERSION)
+            {
                 return fault(format!("page {number} is not a valid meta page"));
             }
             let size = u32_at(meta, PAGE_BYTES) as usize;

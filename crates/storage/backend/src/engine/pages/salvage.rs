@@ -73,7 +73,7 @@ impl LostMeta {
         let corrupt = |what: &str| Error::CorruptPages { bucket: None, what: what.to_owned() };
         let meta = &self.meta[HEADER..];
         // LMDB finds a transaction's page by its parity.
-        if u32_at(meta, 4) != VERSION || u64_at(meta, TRANSACTION) % 2 != self.number {
+        if u64_at(meta, TRANSACTION) % 2 != self.number {
             return Err(corrupt("neither meta page is valid"));
         }
         let pages = Pages::of_commit(&self.file, meta, page_bytes(&self.meta) as usize);
@@ -145,7 +145,8 @@ fn only_meta(file: &File) -> Option<(u64, Meta)> {
         let mut meta: Meta = [0; _];
         file.read_exact_at(&mut meta, at).ok()?;
         let has_size = sizes().any(|size| size == page_bytes(&meta) && [0, size].contains(&at));
-        (u16_at(&meta, KIND) == META && u32_at(&meta, HEADER) == MAGIC && has_size).then_some(meta)
+        let is_lmdb = (u32_at(&meta, HEADER), u32_at(&meta, HEADER + 4)) == (MAGIC, VERSION);
+        (u16_at(&meta, KIND) == META && is_lmdb && has_size).then_some(meta)
     };
 
     match valid_at(0) {

@@ -228,7 +228,7 @@ impl DataFile {
     /// holds the map.
     pub(super) fn check_own(&self, expected: fn(usize, usize) -> bool) -> Result<(), Error> {
         let own = self.last_commit.load(Ordering::Acquire);
-        // LMDB also believes a corrupt meta page, which the next commit would replace.
+        // LMDB also believes a corrupt meta page, which is no sign of a copy.
         let of_intact = || raw::last_commit(&self.data, self.page_bytes);
         match expected(self.env.info().last_txn_id, own)
             || of_intact().is_some_and(|found| expected(found as usize, own))
