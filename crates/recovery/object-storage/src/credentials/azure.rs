@@ -88,11 +88,11 @@ impl AzureKeys {
             Source::File(path) => read_file(path).ok(),
             Source::Directory(_) | Source::Instance { .. } => None,
         };
-        let text = text.unwrap_or_default();
-        let account = setting(&text, "AccountName");
-        let endpoint = setting(&text, "BlobEndpoint").map(str::to_owned).or_else(|| {
-            let scheme = setting(&text, "DefaultEndpointsProtocol").unwrap_or("https");
-            let suffix = setting(&text, "EndpointSuffix").unwrap_or("core.windows.net");
+        let text = bare(text.as_deref().unwrap_or_default());
+        let account = setting(text, "AccountName");
+        let endpoint = setting(text, "BlobEndpoint").map(str::to_owned).or_else(|| {
+            let scheme = setting(text, "DefaultEndpointsProtocol").unwrap_or("https");
+            let suffix = setting(text, "EndpointSuffix").unwrap_or("core.windows.net");
             Some(format!("{scheme}://{}.blob.{suffix}", account?))
         });
         // A connection string with a SAS token names the account only in its endpoint.

@@ -234,7 +234,7 @@ async fn azure_connection_strings_name_the_account_and_its_secret() {
         find("DefaultEndpointsProtocol=https;AccountName=a;AccountKey=aw==;EndpointSuffix=test");
     assert_eq!(key.location(), location("https://a.blob.test"));
     assert!(matches!(*key.get_credential().await.unwrap(), AzureCredential::AccessKey(_)));
-    let sas = find("BlobEndpoint=https://a.blob.test/;SharedAccessSignature=sv=1&sig=x%3D");
+    let sas = find("'BlobEndpoint=https://a.blob.test/;SharedAccessSignature=sv=1&sig=x%3D'");
     assert_eq!(sas.location(), location("https://a.blob.test/"));
     let pairs = [("sv", "1"), ("sig", "x=")].map(|(name, value)| (name.into(), value.into()));
     assert_eq!(*sas.get_credential().await.unwrap(), AzureCredential::SASToken(pairs.into()));
