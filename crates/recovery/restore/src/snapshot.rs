@@ -140,6 +140,11 @@ pub fn verified(
     without_hash(file, path, check, reporter)
 }
 
+/// Returns whether a file ends with a SHA-256, as a saved snapshot does.
+pub fn has_hash(file: &DbFile) -> bool {
+    file.len() % SECTOR_BYTES == SHA256_OUTPUT_LEN as u64
+}
+
 /// Returns the database in a snapshot file.
 pub(crate) fn without_hash(
     file: DbFile,
@@ -155,8 +160,7 @@ pub(crate) fn without_hash(
         )));
     }
 
-    let has_hash = len % SECTOR_BYTES == SHA256_OUTPUT_LEN as u64;
-    if !has_hash {
+    if !has_hash(&file) {
         let HashCheck::Require { missing } = check else { return Ok(file) };
         // Skipping the check is good advice only if the file is a complete database.
         return Err(match Db::open(file) {

@@ -156,6 +156,15 @@ pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
     restore::snapshot::verified(file(path)?, path, skip, restore::flags::REPORTER)
 }
 
+/// Fails if a file ends with a hash that is not that of its content. A copy of `db` has none.
+pub(crate) fn check_hash(path: &Path) -> Result<(), Failure> {
+    let file = file(path)?;
+    if restore::snapshot::has_hash(&file) {
+        restore::snapshot::verified(file, path, false, restore::flags::REPORTER)?;
+    }
+    Ok(())
+}
+
 /// Opens a bbolt file, and waits up to `timeout` for its lock.
 pub(crate) fn open_db(path: &Path, share: Share, timeout: Timeout) -> Result<Db<DbFile>, Failure> {
     let file = file(path)?;

@@ -56,7 +56,8 @@ impl Status {
     }
 }
 
-/// Checks every page of a file, and summarizes it. Waits if another process is writing the file.
+/// Checks every page of a file and its hash, and summarizes it. Waits if another process is writing
+/// the file.
 pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
     open::exists(path)?;
     if snapshot::is_backend(path) {
@@ -85,6 +86,7 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
             sums.add(name.key, &entry)?;
         }
     }
+    open::check_hash(path)?;
     Ok(sums.status(db.size(), version.as_deref()))
 }
 

@@ -295,7 +295,14 @@ fn status_detects_corruption() {
     let error = status(&dir.path().join("snap"), NOW).unwrap_err();
     assert!(error.message.starts_with("snapshot file integrity check failed. "), "{error}");
 
-    for (content, message) in [(&b""[..], "is empty"), (&ETCD_3_7[..40_000], "file is truncated")] {
+    // Only the hash covers the unused end of a meta page.
+    let mut flipped = ETCD_3_7.to_vec();
+    flipped[4000] ^= 1;
+    for (content, message) in [
+        (&b""[..], "is empty"),
+        (&ETCD_3_7[..40_000], "file is truncated"),
+        (&flipped, "expected sha256"),
+    ] {
         let dir = given(content);
         let error = status(&dir.path().join("snap"), NOW).unwrap_err();
         assert!(error.message.contains(message), "{error}");
