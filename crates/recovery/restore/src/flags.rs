@@ -75,6 +75,12 @@ pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
 fn target(flags: &Flags, now_ms: u64) -> Result<Target, Failure> {
     let revision = given(flags, &REVISION).map(|flags| flags.int(REVISION.name));
     let index = given(flags, &INDEX).map(|flags| flags.uint(INDEX.name));
+    if let Some(at) = text(flags, &AT).filter(|at| time::lacks_zone(at)) {
+        progress::warn(&format!(
+            "--at {at:?} has no time zone, and is read as UTC; for a local time, add its offset, \
+             such as +01:00"
+        ));
+    }
 
     Ok(match (text(flags, &AT), revision, index) {
         (None, None, None) => Target::Latest,

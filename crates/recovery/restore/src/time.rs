@@ -43,9 +43,19 @@ fn ago_ms(text: &str) -> Option<u64> {
     u64::try_from(time.as_millis()).ok().filter(|ms| *ms > 0)
 }
 
-/// Parses an uppercase date with an optional time and zone. Zone names other than UTC are
-/// ambiguous, so they count only after a numeric offset, as Go prints them.
+/// Returns whether a text is a date without a zone, which is read as UTC.
+pub(crate) fn lacks_zone(text: &str) -> bool {
+    zoned_date(&text.trim().to_ascii_uppercase()).is_some_and(|(_, has_zone)| !has_zone)
+}
+
+/// Parses an uppercase date with an optional time and zone.
 pub(crate) fn date(text: &str) -> Option<u64> {
+    zoned_date(text).map(|(unix_ms, _)| unix_ms)
+}
+
+/// Also returns whether the date has a zone. Zone names other than UTC are ambiguous, so they count
+/// only after a numeric offset, as Go prints them.
+fn zoned_date(text: &str) -> Option<(u64, bool)> {
     let (day, rest) = split_day(text)?;
 
     let in_clock = |c: char| c.is_ascii_digit() || matches!(c, ':' | '.' | ',');
@@ -63,13 +73,15 @@ pub(crate) fn date(text: &str) -> Option<u64> {
         zone.remove(0);
     }
 
+    let has_zone = !zone.is_empty();
     let zone = match zone[..] {
         [] | ["Z" | "UTC" | "GMT"] => "Z".to_owned(),
         [offset] => with_colon(offset)?,
         [offset, name] if !matches!(name, "AM" | "PM") => with_colon(offset)?,
         _ => return None,
     };
-    u64::try_from(moment::parse(&format!("{day}T{clock}{zone}"))? / 1_000_000).ok()
+    let unix_ms = moment::parse(&format!("{day}T{clock}{zone}"))? / 1_000_000;
+    Some((u64::try_from(unix_ms).ok()?, has_zone))
 }
 
 /// Returns the day as `2026-01-31`, and the rest, which has the time and the zone.
@@ -118,6 +130,13 @@ mod tests {
 
     const DAY_MS: u64 = 86_400_000;
     const NOON: u64 = 1_767_182_400_000;
+
+    #[test]
+    fn only_a_date_can_lack_a_zone() {
+        assert!(["2025-12-31 12:00", "2025-12-31", "20251231t120000"].into_iter().all(lacks_zone));
+        let clear = ["2025-12-31t12:00z", "2025-12-31 12:00 +01", "1767182400", "15m"];
+        assert!(!clear.into_iter().any(lacks_zone));
+    }
 
     #[test]
     fn times_are_parsed_as_people_type_them() {
