@@ -65,6 +65,13 @@ impl Object {
         self.fields.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 
+    /// Describes the node ports and cluster IPs that a Service has to itself.
+    pub(super) fn service_allocations(&self) -> Vec<String> {
+        let ports = self.node_ports().into_iter().map(|port| format!("node port {port}"));
+        let ips = self.cluster_ips().into_iter().map(|ip| format!("cluster IP {ip}"));
+        ports.chain(ips).collect()
+    }
+
     pub(super) fn node_ports(&self) -> Vec<i64> {
         let ports = self.list("/spec/ports").iter().map(|port| &port["nodePort"]);
         let ports = ports.chain(self.fields.pointer("/spec/healthCheckNodePort"));

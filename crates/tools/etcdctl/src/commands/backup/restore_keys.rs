@@ -3,6 +3,8 @@
 //! The backup is restored to a temporary directory. The differences are shown, and written after
 //! confirmation.
 
+mod services;
+
 use std::{
     collections::BTreeMap,
     io::{BufWriter, Write, stdout},
@@ -174,6 +176,7 @@ fn run(invocation: &Invocation) -> Outcome {
         )));
     }
     let changes = &comparison.changes;
+    services::check(&now, changes)?;
     show(&session, changes, json)?;
     eprintln!(
         "{} to be changed to restore {point}; the current revision is {revision}",

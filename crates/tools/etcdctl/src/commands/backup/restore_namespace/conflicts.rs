@@ -105,9 +105,7 @@ fn version_problem(name: &str, definition: &Object, object: &Object) -> Option<S
 /// Finds Services whose node ports or cluster IPs now belong to other Services.
 fn services(items: &mut [Item], layout: &Layout, now: &Source<'_>) -> Warnings {
     let allocations = |service: &Object| -> Vec<(String, ())> {
-        let ports = service.node_ports().into_iter().map(|port| format!("node port {port}"));
-        let ips = service.cluster_ips().into_iter().map(|ip| format!("cluster IP {ip}"));
-        ports.chain(ips).map(|name| (name, ())).collect()
+        service.service_allocations().into_iter().map(|name| (name, ())).collect()
     };
     let items = restored(items, &["services"]);
     let holders = Holders::read(now, &layout.key("services/specs/"), &items, allocations)?;
