@@ -1,9 +1,6 @@
 module oxetcd/tests
 
-go 1.27.0
-
-// This module builds the reference etcd 3.7, whose releases are built with Go 1.26.
-godebug default=go1.26
+go 1.26.0
 
 require (
 	github.com/hanwen/go-fuse/v2 v2.12.1
