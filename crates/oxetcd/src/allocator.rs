@@ -23,9 +23,9 @@ const ALIGN_MAX: usize = 16;
 const PURGE_DELAY: std::ffi::c_int = 15;
 /// `mi_option_arena_reserve`: the KiB of address space that are reserved at a time.
 const ARENA_RESERVE: std::ffi::c_int = 23;
-/// `mi_option_page_reclaim_on_free`: whether a thread takes back a full page when it frees a block
-/// in it.
-const RECLAIM_ON_FREE: std::ffi::c_int = 35;
+/// `mi_option_page_max_reclaim`: the most pages of one size with which a thread still takes back a
+/// full page when it frees a block in it.
+const MAX_RECLAIM: std::ffi::c_int = 41;
 
 unsafe extern "C" {
     fn mi_option_set_default(option: std::ffi::c_int, value: std::ffi::c_long);
@@ -73,9 +73,9 @@ pub(crate) fn retain_for(millis: u16) {
     // value is valid for a thread that reads it meanwhile.
     unsafe { mi_option_set_default(PURGE_DELAY, millis.into()) };
     // Reclaimed pages stay with an idle thread after others have emptied them, as a compaction
-    // does. mimalloc's default is 0.
+    // does. mimalloc's default is -1, for no limit.
     // SAFETY: this also stores one such word.
-    unsafe { mi_option_set_default(RECLAIM_ON_FREE, if millis == 0 { -1 } else { 0 }) };
+    unsafe { mi_option_set_default(MAX_RECLAIM, if millis == 0 { 0 } else { -1 }) };
 }
 
 /// Returns whether mimalloc gives a block of this size the alignment by default. Blocks below

@@ -170,9 +170,11 @@ pub fn current_build() -> Result<PathBuf> {
 }
 
 fn build() -> Result<PathBuf> {
-    // Tests are in `target/<profile>/deps`, and programs in `target/<profile>`.
+    // Tests are in `target/<profile>/build/<package>/<hash>/out`, and programs in
+    // `target/<profile>`.
     let own = std::env::current_exe().context("find the running program")?;
-    let directory = own.ancestors().skip(1).find(|directory| !directory.ends_with("deps"));
+    let is_test = own.parent().is_some_and(|directory| directory.ends_with("out"));
+    let directory = own.ancestors().nth(if is_test { 5 } else { 1 });
     let directory = directory.context("the running program has no directory")?;
     let path = directory.join("oxetcd");
     if std::env::var_os(UNDER_TEST).is_some_and(|named| path == named) {

@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, fmt::Write};
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
+
 /// Quotes `bytes`. Invalid UTF-8 is written as `\xNN`.
 pub fn quote(bytes: impl AsRef<[u8]>) -> String {
     let mut out = String::from("\"");
@@ -74,15 +76,14 @@ fn push(out: &mut String, c: char) {
 
 /// Returns whether a character is printable: a letter, mark, number, punctuation, symbol or the
 /// ASCII space. Control characters, including those that change the text direction, are not.
-///
-/// Go and Rust agree on this, apart from their Unicode versions. The character is tested after an
-/// `a`, because Rust escapes a combining mark at the start of a string.
 pub fn is_printable(c: char) -> bool {
     if c.is_ascii() {
         return (' '..='~').contains(&c);
     }
-    let text = format!("a{c}");
-    text.escape_debug().eq(text.chars())
+    !matches!(
+        c.general_category_group(),
+        GeneralCategoryGroup::Other | GeneralCategoryGroup::Separator
+    )
 }
 
 /// Decodes a literal that is enclosed in double quotes or backquotes.

@@ -7,6 +7,7 @@
 
 use std::{
     borrow::Cow,
+    collections::VecDeque,
     ops::{ControlFlow, Deref},
     sync::{Arc, atomic::Ordering},
 };
@@ -25,6 +26,7 @@ use backend::{
     },
 };
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 
 use super::{Store, compact::Removed};
 use crate::{
@@ -115,6 +117,13 @@ impl Store {
     /// Counts up to `batch` versions. It reads from the disk, so the apply thread must not call it.
     pub fn count_sizes(&self, batch: usize) -> Result<SizeStep, Error> {
         let removing = self.removing.lock();
+        let step = self.count_batch(batch, &removing);
+        // The caller's next step would otherwise overtake a compaction that waits.
+        MutexGuard::unlock_fair(removing);
+        step
+    }
+
+    fn count_batch(&self, batch: usize, removing: &VecDeque<Removed>) -> Result<SizeStep, Error> {
         let position =
             self.sizes.lock().counting.as_ref().map(|it| (it.number, it.through, it.cursor));
         let Some((number, through, cursor)) = position else { return Ok(SizeStep::Done) };
