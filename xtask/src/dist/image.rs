@@ -104,7 +104,12 @@ fn file_system<'r>(release: &'r Release, binary: &Binary) -> Result<Tree<'r>> {
     tree.tools("usr/local/bin", &binary.path)?;
     tree.link("bin/sh", "usr/local/bin/etcd")?;
     for library in binary.libraries()? {
-        tree.copy(library.trim_start_matches('/'), PROGRAM, &library)?;
+        // The image has no `ld.so.cache`, so the loader searches only its default directories.
+        let path = match library.rsplit_once('/') {
+            Some((_, name)) if !library.starts_with("/lib") => format!("lib/{name}"),
+            _ => library.trim_start_matches('/').to_owned(),
+        };
+        tree.copy(&path, PROGRAM, &library)?;
     }
     tree.write("etc/ssl/certs/ca-certificates.crt", TEXT, root_certificates()?)?;
     tree.write("etc/nsswitch.conf", TEXT, "hosts: files dns\n")?;
