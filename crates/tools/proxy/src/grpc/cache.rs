@@ -2,11 +2,11 @@
 //!
 //! The least recently used entry is evicted first. A write through this proxy invalidates the
 //! entries that it affects. A response is not cached if such a write happened while it was being
-//! read. Other writes make all older entries [expire](Cache::expire).
+//! read. Other writes make all entries [expire](Cache::expire).
 
 use std::collections::{BTreeMap, HashMap};
 
-use api::etcdserverpb::{RangeRequest, RangeResponse};
+use api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use api::range::KeyRange;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -100,11 +100,15 @@ impl Cache {
         *inner = Inner { clock: inner.clock, compacted: inner.compacted, ..Inner::default() };
     }
 
-    /// Removes the entries that were read before the cluster had reached `revision`.
-    pub(crate) fn expire(&self, revision: i64) {
+    /// Removes the entries that may differ from the state in this header. A restore can lower the
+    /// revision, and a compaction ends reads of earlier revisions without changing it.
+    pub(crate) fn expire(&self, now: &ResponseHeader) {
+        let state = |header: &ResponseHeader| (header.cluster_id, header.revision);
         let mut inner = self.0.lock();
-        let is_old = |entry: &Entry| entry.response.header.is_none_or(|it| it.revision < revision);
-        let old = inner.entries.iter().filter(|(_, entry)| is_old(entry));
+        inner.compacted = inner.compacted.min(now.revision);
+        let old = inner.entries.iter().filter(|((_, request), entry)| {
+            request.revision > 0 || entry.response.header.as_ref().map(state) != Some(state(now))
+        });
         for key in Vec::from_iter(old.map(|(key, _)| key.clone())) {
             inner.remove(&key);
         }
@@ -265,6 +269,21 @@ mod tests {
         assert_eq!((kept(&cache, &all[0]), kept(&cache, &all[3])), (None, None));
         assert_eq!(cache.len(), 1);
         assert!(cache.0.lock().single.is_empty() && cache.0.lock().ranges.is_empty());
+    }
+
+    #[test]
+    fn only_reads_of_the_current_state_outlast_a_comparison() {
+        let at = |revision| ResponseHeader { revision, ..ResponseHeader::default() };
+        let cache = Cache::default();
+        let past = RangeRequest { revision: 3, ..read("d", "") };
+        for (request, revision) in
+            [(read("a", ""), 4), (read("b", ""), 5), (read("c", ""), 6), (past, 5)]
+        {
+            let response = RangeResponse { header: Some(at(revision)), ..response(1) };
+            cache.begin(Bytes::new(), request).finish(&response);
+        }
+        cache.expire(&at(5));
+        assert_eq!((cache.len(), kept(&cache, &read("b", ""))), (1, Some(1)));
     }
 
     #[test]

@@ -101,7 +101,7 @@ async fn expire(upstream: &Upstream, cache: &Cache) -> ! {
         let request = RangeRequest { serializable: true, ..client::kv::get(KEY) };
         if let Ok(Ok(response)) = timeout(EXPIRY, upstream.range(&Caller::default(), request)).await
         {
-            cache.expire(response.header.map_or(0, |header| header.revision));
+            cache.expire(&response.header.unwrap_or_default());
         }
     }
 }
