@@ -27,7 +27,7 @@ pub(crate) enum HashCheck<'a> {
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// A database is a whole number of sectors, so a remainder of 32 bytes is the hash.
-const SECTOR_BYTES: u64 = 512;
+pub const SECTOR_BYTES: u64 = 512;
 
 /// The magic bytes of compressed and encrypted files. No database matches them, because it begins
 /// with its first page number, 0.

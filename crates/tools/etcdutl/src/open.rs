@@ -9,7 +9,7 @@ use std::{
 
 use backend::{
     Backend,
-    bbolt::{self, Db},
+    bbolt::{self, Db, Source as _},
     engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
     home,
     schema::read_consistent,
@@ -156,13 +156,21 @@ pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
     restore::snapshot::verified(file(path)?, path, skip, restore::flags::REPORTER)
 }
 
-/// Fails if a file ends with a hash that is not that of its content. A copy of `db` has none.
+/// Fails unless a file ends with the hash of its content, or with a whole page as a copy of `db`.
 pub(crate) fn check_hash(path: &Path) -> Result<(), Failure> {
-    let file = file(path)?;
-    if restore::snapshot::has_hash(&file) {
-        restore::snapshot::verified(file, path, false, restore::flags::REPORTER)?;
+    let file = restore::snapshot::open(path)?;
+    let corrupt = |why: &str| {
+        Failure::error(format!("{} is corrupt; copy or save it again: {why}", path.display()))
+    };
+    match file.len() % restore::snapshot::SECTOR_BYTES {
+        0 => Ok(()),
+        _ if !restore::snapshot::has_hash(&file) => {
+            Err(corrupt("its end is cut off or has surplus bytes"))
+        }
+        _ => restore::snapshot::verified(file, path, false, restore::flags::REPORTER)
+            .map(drop)
+            .map_err(|failure| corrupt(&failure.message)),
     }
-    Ok(())
 }
 
 /// Opens a bbolt file, and waits up to `timeout` for its lock.

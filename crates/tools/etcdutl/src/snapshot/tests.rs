@@ -302,6 +302,7 @@ fn status_detects_corruption() {
         (&b""[..], "is empty"),
         (&ETCD_3_7[..40_000], "file is truncated"),
         (&flipped, "expected sha256"),
+        (&ETCD_3_7[..ETCD_3_7.len() - 5], "its end is cut off"),
     ] {
         let dir = given(content);
         let error = status(&dir.path().join("snap"), NOW).unwrap_err();
