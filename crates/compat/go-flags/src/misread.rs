@@ -28,6 +28,9 @@ pub(crate) fn shed(flag: &Flag) -> String {
     )
 }
 
+/// The opening quotes that word processors substitute, and that a shell does not remove.
+const TYPOGRAPHIC_QUOTES: [char; 3] = ['\u{2018}', '\u{201c}', '\u{201e}'];
+
 /// Fails if an argument is misread.
 pub(crate) fn check<R>(invocation: &Invocation<R>) -> Result<(), String> {
     let command = invocation.command();
@@ -49,9 +52,14 @@ pub(crate) fn check<R>(invocation: &Invocation<R>) -> Result<(), String> {
     }
 
     let is_pasted = |c: char| is_dash(c) || is_invisible(c) && !c.is_ascii();
-    if has_range && args[1].starts_with(is_pasted) && !args[0].starts_with(is_pasted) {
+    let looks_pasted = |arg: &str| match arg.strip_prefix(TYPOGRAPHIC_QUOTES) {
+        Some(quoted) => quoted.starts_with(|c| c == '-' || is_dash(c)),
+        None => arg.starts_with(is_pasted),
+    };
+    if has_range && looks_pasted(&args[1]) && !looks_pasted(&args[0]) {
         return Err("the end of the range starts with a typographic dash or an invisible \
-                    character; type the word again, or put -- before the arguments"
+                    character, or is a flag in typographic quotes; type the word again, or put -- \
+                    before the arguments"
             .to_owned());
     }
     Ok(())
@@ -65,5 +73,6 @@ fn pasted_flag<R>(invocation: &Invocation<R>, arg: &str) -> Option<&'static str>
 
 /// Includes the typographic hyphens, which replace each hyphen on its own.
 fn is_dash(character: char) -> bool {
-    TYPOGRAPHIC_DASHES.contains(&character) || ('\u{2010}'..='\u{2015}').contains(&character)
+    TYPOGRAPHIC_DASHES.contains(&character)
+        || matches!(character, '\u{2010}'..='\u{2015}' | '\u{fe63}' | '\u{ff0d}')
 }

@@ -75,14 +75,17 @@ pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
 fn target(flags: &Flags, now_ms: u64) -> Result<Target, Failure> {
     let revision = given(flags, &REVISION).map(|flags| flags.int(REVISION.name));
     let index = given(flags, &INDEX).map(|flags| flags.uint(INDEX.name));
-    if let Some(at) = text(flags, &AT).filter(|at| time::lacks_zone(at)) {
+    // An unset variable must not select the latest state.
+    let at = given(flags, &AT).map(|flags| flags.text(AT.name));
+    let at = at.filter(|at| !at.is_empty() || revision.is_none() && index.is_none());
+    if let Some(at) = at.filter(|at| time::lacks_zone(at)) {
         progress::warn(&format!(
             "--at {at:?} has no time zone, and is read as UTC; for a local time, add its offset, \
              such as +01:00"
         ));
     }
 
-    Ok(match (text(flags, &AT), revision, index) {
+    Ok(match (at, revision, index) {
         (None, None, None) => Target::Latest,
         (Some(at), None, None) => Target::Time(time::parse(at, now_ms).ok_or_else(|| {
             Failure::bad_args(format!(

@@ -69,6 +69,8 @@ fn a_flag_or_its_value_never_becomes_the_end_of_a_range() {
         ("del /shop/ \u{2013}prefix", "write --prefix with two hyphens"),
         ("del \u{2011}\u{2011}prefix /shop/", "write --prefix with two hyphens"),
         ("put k v \u{2014}lease=1", "write --lease with two hyphens"),
+        ("del /shop/ \u{ff0d}\u{ff0d}prefix", "write --prefix with two hyphens"),
+        ("del /shop/ \u{201c}--prefix\u{201d}", "typographic quotes"),
         ("del /shop/ \u{2013}prefx", "the end of the range"),
         ("del /shop/ \u{200b}--prefix", "the end of the range"),
     ] {

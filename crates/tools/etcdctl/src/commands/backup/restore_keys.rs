@@ -143,6 +143,7 @@ fn run(invocation: &Invocation) -> Outcome {
     if rules.missing_only && rules.delete_newer {
         return Err(Failure::bad_args("--missing-only and --delete-newer cannot be used together"));
     }
+    check_time_is_whole(flags.text(AT.name), &invocation.args)?;
     let selection = restore::flags::selection(flags)?;
     if selection.target == Target::Latest {
         return Err(Failure::bad_args("no restore point was given: use --at or --revision"));
@@ -191,6 +192,19 @@ fn run(invocation: &Invocation) -> Outcome {
     }
     apply::write(invocation, &session, changes)?;
     eprintln!("Keys restored: {}", changes.len());
+    Ok(())
+}
+
+/// Fails if a key is the rest of a time that the shell has split.
+fn check_time_is_whole(at: &str, keys: &[impl AsRef<[u8]>]) -> Outcome {
+    let parse = |text: &str| restore::parse_time(text, 0);
+    for key in keys {
+        let whole = format!("{at} {}", String::from_utf8_lossy(key.as_ref()));
+        if parse(at).zip(parse(&whole)).is_some_and(|(part, whole)| part != whole) {
+            let message = format!("a part of the time was read as a key; write --at {whole:?}");
+            return Err(Failure::bad_args(message));
+        }
+    }
     Ok(())
 }
 
@@ -364,6 +378,15 @@ mod tests {
             patterns.map(|text| Pattern { text, is_prefix: true, is_glob: false }).collect();
         let comparison = compare(&now, &then, &patterns, rules).unwrap();
         (comparison.changes.iter().map(Change::key).collect(), comparison)
+    }
+
+    #[test]
+    fn a_time_without_quotes_is_refused() {
+        let error = check_time_is_whole("2027-01-08", &["/a", "10:21:02"]).unwrap_err();
+        assert!(error.message.ends_with("--at \"2027-01-08 10:21:02\""), "{error}");
+        for at in ["2027-01-08", "2027-01-08T10:21:02+01:00", "15m", ""] {
+            check_time_is_whole(at, &["", "/a", "name", "7"]).unwrap();
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use api::error::Error;
 use go_flags::exit::{Failure, Outcome};
 use inspect::key_view::decode::text;
 
@@ -34,6 +35,15 @@ pub(super) fn check(now: &Source<'_>, changes: &[Change]) -> Outcome {
     let mut conflicts = BTreeSet::new();
     for folder in folders {
         let mut services = now.range(prefixed(&folder));
+        // A user may be limited to the Services of one namespace.
+        if services.peek().is_err_and(|it| it.message.contains(Error::PermissionDenied.message())) {
+            eprintln!(
+                "Warning: you may not read all of {}, so node ports and cluster IPs were not \
+                 checked for duplicates.",
+                text::key(&folder)
+            );
+            continue;
+        }
         while let Some(kv) = services.pop()? {
             for allocation in Object::of(&kv).service_allocations() {
                 let rival = wanted.get(&(folder.clone(), allocation.clone()));
