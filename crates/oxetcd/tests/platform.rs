@@ -365,7 +365,13 @@ fn a_proxy_raises_its_limit_of_open_files() {
 #[test]
 #[ignore = "needs root and mount namespaces"]
 fn sigterm_stops_the_first_process_of_a_container() {
-    let programs = [(gateway_arguments(), "ready to proxy", 143), (member_arguments(), SERVES, 0)];
+    let [nobody] = free_ports();
+    let tool = format!("ctl watch a --debug --dial-timeout=1h --endpoints=127.0.0.1:{nobody}");
+    let programs = [
+        (tool.split(' ').map(String::from).collect(), "ETCDCTL_", 143),
+        (gateway_arguments(), "ready to proxy", 0),
+        (member_arguments(), SERVES, 0),
+    ];
     for (arguments, ready, code) in programs {
         let mut command = process::command("unshare");
         command.args(["--pid", "--kill-child", "--mount-proc", env!("CARGO_BIN_EXE_oxetcd")]);

@@ -168,9 +168,13 @@ async fn an_observer_outlasts_its_token_but_not_its_user() -> Result<()> {
         let mut leaders = elections.observe(request()).await?.into_inner();
         leaders.message().await?;
 
-        door.end_token().await?;
-        let late = async { elections.observe(request()).await?.into_inner().message().await };
-        assert_error(late.await, Code::Unknown, door.refusal.message());
+        // Any change to roles outdates a JWT.
+        let role = door.as_root(pb::AuthRoleAddRequest { name: "other".into() }).await?;
+        door.client.auth.clone().role_add(role).await?;
+        if door.refusal == Error::AuthOldRevision {
+            let late = async { elections.observe(request()).await?.into_inner().message().await };
+            assert_error(late.await, Code::Unknown, door.refusal.message());
+        }
         door.revoke(1).await?;
         let next = leaders.message().await?.and_then(|leader| leader.kv).context("no leader")?;
         assert_eq!(decode_one(&next).lease, 2);

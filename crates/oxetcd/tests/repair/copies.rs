@@ -262,10 +262,10 @@ fn a_write_that_depends_on_a_value_with_a_corrupt_piece_is_refused() {
     eventually(&member, "etcdctl put z last", "OK");
     member.terminate();
     check(&member, "etcdutl defrag --data-dir data", true, "");
-    let mut file = fs::read(member.path(BACKEND)).unwrap();
+    let mut file = fs::read(member.path(DB)).unwrap();
     let at = file.windows(5).position(|bytes| bytes == b"<OLD>").unwrap();
     file[at] ^= 1;
-    fs::write(member.path(BACKEND), file).unwrap();
+    fs::write(member.path(DB), file).unwrap();
 
     member.restart();
     eventually(&member, "etcdctl get a", "<FIRST>");

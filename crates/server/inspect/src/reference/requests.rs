@@ -99,7 +99,7 @@ pub(super) fn data() -> Vec<Entry> {
             .or("lost watcher waiting for delete")
             .cause(
                 "the lease or the watch of a client has ended while it waited for a lock or an \
-                 election",
+                 election, or another call with that lease has given up",
             )
             .remedy("grant a new lease, keep it alive, and try again"),
         error("election: no leader")
