@@ -32,7 +32,6 @@ struct Inner {
     ranges: BTreeMap<u64, KeyRange>,
     clock: u64,
     bytes: usize,
-    compacted: i64,
     /// The reads in flight, and whether a write has affected each.
     pending: BTreeMap<u64, (KeyRange, bool)>,
 }
@@ -41,13 +40,6 @@ struct Entry {
     response: RangeResponse,
     bytes: usize,
     used: u64,
-}
-
-#[derive(Debug)]
-pub(crate) enum Found {
-    Hit(RangeResponse),
-    Compacted,
-    Miss,
 }
 
 pub(crate) struct Pending<'a> {
@@ -67,17 +59,8 @@ fn overlap(a: &KeyRange, b: &KeyRange) -> bool {
 
 impl Cache {
     /// Looks up the response to a serializable read.
-    pub(crate) fn get(&self, identity: &Bytes, request: &RangeRequest) -> Found {
-        let mut inner = self.0.lock();
-        let key = (identity.clone(), request.clone());
-        if request.revision > 0 && request.revision < inner.compacted {
-            inner.remove(&key);
-            return Found::Compacted;
-        }
-        match inner.touch(&key) {
-            Some(response) => Found::Hit(response),
-            None => Found::Miss,
-        }
+    pub(crate) fn get(&self, identity: &Bytes, request: &RangeRequest) -> Option<RangeResponse> {
+        self.0.lock().touch(&(identity.clone(), request.clone()))
     }
 
     /// Registers a read before it is sent.
@@ -97,7 +80,7 @@ impl Cache {
     /// Removes all entries, and keeps the reads in flight from adding theirs.
     pub(crate) fn clear(&self) {
         let mut inner = self.0.lock();
-        *inner = Inner { clock: inner.clock, compacted: inner.compacted, ..Inner::default() };
+        *inner = Inner { clock: inner.clock, ..Inner::default() };
     }
 
     /// Removes the entries that may differ from the state in this header. A restore can lower the
@@ -105,19 +88,12 @@ impl Cache {
     pub(crate) fn expire(&self, now: &ResponseHeader) {
         let state = |header: &ResponseHeader| (header.cluster_id, header.revision);
         let mut inner = self.0.lock();
-        inner.compacted = inner.compacted.min(now.revision);
         let old = inner.entries.iter().filter(|((_, request), entry)| {
             request.revision > 0 || entry.response.header.as_ref().map(state) != Some(state(now))
         });
         for key in Vec::from_iter(old.map(|(key, _)| key.clone())) {
             inner.remove(&key);
         }
-    }
-
-    /// Notes a compaction, so that reads of earlier revisions fail.
-    pub(crate) fn compact(&self, revision: i64) {
-        let mut inner = self.0.lock();
-        inner.compacted = inner.compacted.max(revision);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -130,9 +106,7 @@ impl Pending<'_> {
     pub(crate) fn finish(self, response: &RangeResponse) {
         let mut inner = self.cache.0.lock();
         let touched = inner.pending.get(&self.number).is_none_or(|(_, touched)| *touched);
-        let revision = self.key.1.revision;
-        let old = revision != 0 && revision <= inner.compacted;
-        if !touched && !old {
+        if !touched {
             inner.insert(self.key.clone(), response.clone());
         }
     }
@@ -245,11 +219,7 @@ mod tests {
     }
 
     fn kept(cache: &Cache, request: &RangeRequest) -> Option<i64> {
-        match cache.get(&Bytes::new(), request) {
-            Found::Hit(response) => Some(response.count),
-            Found::Compacted => Some(-1),
-            Found::Miss => None,
-        }
+        cache.get(&Bytes::new(), request).map(|response| response.count)
     }
 
     #[test]
@@ -291,8 +261,8 @@ mod tests {
         let cache = Cache::default();
         let request = RangeRequest { serializable: false, ..read("a", "") };
         cache.begin("token".into(), request).finish(&response(1));
-        assert!(matches!(cache.get(&Bytes::new(), &read("a", "")), Found::Miss));
-        assert!(matches!(cache.get(&"token".into(), &read("a", "")), Found::Hit(_)));
+        assert!(cache.get(&Bytes::new(), &read("a", "")).is_none());
+        assert!(cache.get(&"token".into(), &read("a", "")).is_some());
     }
 
     #[test]
@@ -319,18 +289,5 @@ mod tests {
         assert_eq!(cache.len(), ENTRIES_MAX);
         assert!(kept(&cache, &read("k0", "")).is_some());
         assert_eq!(kept(&cache, &read("k1", "")), None);
-    }
-
-    #[test]
-    fn reads_before_a_compaction_report_it() {
-        let cache = Cache::default();
-        let at = |revision| RangeRequest { revision, ..read("a", "") };
-        keep(&cache, at(2), 2);
-        keep(&cache, at(5), 5);
-        cache.compact(5);
-        assert_eq!(kept(&cache, &at(2)), Some(-1));
-        assert_eq!(kept(&cache, &at(5)), Some(5));
-        keep(&cache, at(4), 4);
-        assert_eq!(cache.len(), 1);
     }
 }

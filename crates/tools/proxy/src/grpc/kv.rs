@@ -2,23 +2,20 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use api::{
-    error::Error as Etcd,
-    etcdserverpb::{
-        CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-        PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, RequestOp, TxnRequest,
-        TxnResponse, kv_server::Kv, request_op,
-    },
+use api::etcdserverpb::{
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, RequestOp, TxnRequest,
+    TxnResponse, kv_server::Kv, request_op,
 };
 use bytes::Bytes;
 use futures_core::Stream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    cache::{Cache, Found},
+    cache::Cache,
     caller::Caller,
     metrics::Metrics,
-    upstream::{Reply, Upstream, known, status},
+    upstream::{Reply, Upstream, status},
 };
 
 #[derive(Clone)]
@@ -63,17 +60,11 @@ impl Kv for KvProxy {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
         if request.serializable {
-            match self.cache.get(&caller.identity(), &request) {
-                Found::Hit(response) => {
-                    self.metrics.cache_hits.inc();
-                    return Ok(Response::new(response));
-                }
-                Found::Compacted => {
-                    self.metrics.cache_hits.inc();
-                    return Err(status(known(Etcd::Compacted)));
-                }
-                Found::Miss => self.metrics.cache_misses.inc(),
+            if let Some(response) = self.cache.get(&caller.identity(), &request) {
+                self.metrics.cache_hits.inc();
+                return Ok(Response::new(response));
             }
+            self.metrics.cache_misses.inc();
         }
         let pending = self.cache.begin(caller.identity(), request.clone());
         let response = self.upstream.range(&caller, request).await.map_err(status)?;
@@ -116,9 +107,9 @@ impl Kv for KvProxy {
     async fn compact(&self, request: Request<CompactionRequest>) -> Reply<CompactionResponse> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
+        let _after = OnDrop(|| self.cache.clear());
         let response =
             caller.client(&self.upstream.client).compact(request).await.map_err(status)?;
-        self.cache.compact(request.revision);
         Ok(Response::new(response))
     }
 }

@@ -99,8 +99,7 @@ async fn expire(upstream: &Upstream, cache: &Cache) -> ! {
             continue;
         }
         let request = RangeRequest { serializable: true, ..client::kv::get(KEY) };
-        if let Ok(Ok(response)) = timeout(EXPIRY, upstream.range(&Caller::default(), request)).await
-        {
+        if let Ok(Ok(response)) = timeout(EXPIRY, upstream.client.range(request)).await {
             cache.expire(&response.header.unwrap_or_default());
         }
     }
