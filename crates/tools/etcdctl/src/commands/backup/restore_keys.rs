@@ -197,10 +197,13 @@ fn run(invocation: &Invocation) -> Outcome {
 
 /// Fails if a key is the rest of a time that the shell has split.
 fn check_time_is_whole(at: &str, keys: &[impl AsRef<[u8]>]) -> Outcome {
-    let parse = |text: &str| restore::parse_time(text, 0);
+    let parse = |text: &str| restore::parse_time(text, u64::MAX);
     for key in keys {
-        let whole = format!("{at} {}", String::from_utf8_lossy(key.as_ref()));
-        if parse(at).zip(parse(&whole)).is_some_and(|(part, whole)| part != whole) {
+        let key = String::from_utf8_lossy(key.as_ref());
+        let whole = format!("{at} {key}");
+        let changes = |text: &str| parse(at).zip(parse(text)).is_some_and(|(at, text)| at != text);
+        // An hour may lack its leading zero.
+        if changes(&whole) || key.contains(':') && changes(&format!("{at} 0{key}")) {
             let message = format!("a part of the time was read as a key; write --at {whole:?}");
             return Err(Failure::bad_args(message));
         }
@@ -384,6 +387,8 @@ mod tests {
     fn a_time_without_quotes_is_refused() {
         let error = check_time_is_whole("2027-01-08", &["/a", "10:21:02"]).unwrap_err();
         assert!(error.message.ends_with("--at \"2027-01-08 10:21:02\""), "{error}");
+        check_time_is_whole("2027-01-08", &["9:21"]).unwrap_err();
+        check_time_is_whole("1h", &["30m"]).unwrap_err();
         for at in ["2027-01-08", "2027-01-08T10:21:02+01:00", "15m", ""] {
             check_time_is_whole(at, &["", "/a", "name", "7"]).unwrap();
         }
