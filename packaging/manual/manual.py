@@ -245,7 +245,7 @@ def build_site(out: Path) -> None:
         # The page for a wrong address finds its style sheets through this path.
         settings = {"MDBOOK_OUTPUT__HTML__SITE_URL": f"{urlsplit(url).path}/", "MDBOOK_LOG": "warn"}
         command = ["mdbook", "build", scratch, "--dest-dir", str(out.resolve())]
-        built = subprocess.run(command, env=os.environ | settings, capture_output=True, text=True)
+        built = subprocess.run(command, env=os.environ | settings, capture_output=True, text=True, check=False)
     # mdBook only warns when it takes a <PLACEHOLDER> for HTML.
     if built.returncode or built.stderr:
         sys.exit(f"mdbook reported:\n{built.stderr}")

@@ -3,6 +3,7 @@
 A round lasts from one fault to the next. The surviving nodes are those whose member was not struck in it.
 """
 
+import itertools
 import json
 import math
 import sys
@@ -62,7 +63,7 @@ def count_responses(rounds: list[Round], node: int, audit_log: Path) -> None:
 
 def main(logs: Path) -> bool:
     rounds = [Round(*record) for record in records(logs / "faults")]
-    for earlier, later in zip(rounds, rounds[1:]):
+    for earlier, later in itertools.pairwise(rounds):
         earlier.ended = later.began
     for node in NODES:
         count_responses(rounds, node, logs / f"audit{node}")

@@ -19,7 +19,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 Json = dict[str, Any]
@@ -65,7 +65,7 @@ def watch(path: str, version: str) -> Iterator[Json]:
 
 
 def now(fraction: str = "") -> str:
-    return datetime.now(timezone.utc).strftime(f"%Y-%m-%dT%H:%M:%S{fraction}Z")
+    return datetime.now(UTC).strftime(f"%Y-%m-%dT%H:%M:%S{fraction}Z")
 
 
 def digest(text: str) -> str:
@@ -192,7 +192,7 @@ def report(pod: Json, phase: str) -> None:
         ],
     }
     if ready:
-        status["podIP"] = "10.%d.%d.%d" % tuple(1 + b % 250 for b in bytes.fromhex(digest(meta["uid"]))[:3])
+        status["podIP"] = "10." + ".".join(str(1 + b % 250) for b in bytes.fromhex(digest(meta["uid"]))[:3])
     call(
         "PATCH",
         f"/api/v1/namespaces/{meta['namespace']}/pods/{meta['name']}/status",

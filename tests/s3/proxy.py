@@ -54,7 +54,7 @@ def ask_minio(method: str, path: str, body: bytes, headers: dict[str, str]) -> t
 def temporary_credentials() -> bytes:
     """Calls MinIO's AssumeRole with the credentials in the environment."""
     body = b"Action=AssumeRole&Version=2011-06-15"
-    now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y%m%dT%H%M%SZ")
+    now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
     scope, names = f"{now[:8]}/us-east-1/sts/aws4_request", "host;x-amz-date"
     request = f"POST\n/\n\nhost:minio\nx-amz-date:{now}\n\n{names}\n{hashlib.sha256(body).hexdigest()}"
     signed = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"

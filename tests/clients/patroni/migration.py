@@ -233,7 +233,7 @@ def main() -> None:
             with running(args.oxetcd, args.port, "etcd3", args.logs / name) as rig:
                 migrate(rig, CASES[name], args)
             say(f"--- {name} passed")
-        except Exception:
+        except Exception:  # noqa: BLE001
             traceback.print_exc()
             failed.append(name)
     if failed:

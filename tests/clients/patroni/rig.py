@@ -63,7 +63,7 @@ def run(*words: str | Path, check: bool = True) -> str:
     """Returns all that a program prints."""
     done = subprocess.run(
         words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-        text=True, timeout=PATIENCE,
+        text=True, timeout=PATIENCE, check=False,
     )
     if check and done.returncode != 0:
         raise CommandError(f"{' '.join(map(str, words))}: {done.stdout}")

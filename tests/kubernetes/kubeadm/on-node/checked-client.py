@@ -11,6 +11,7 @@ A request may fail. A response that lacks an acknowledged write ends the program
 import argparse
 import base64
 import http.client
+import itertools
 import json
 import ssl
 import sys
@@ -151,7 +152,7 @@ class Client:
         reads = reader.result()
         if not reads:
             raise Violation("no Ready pod could be read")
-        pause = max((after - before for before, after in zip(times, times[1:])), default=0)
+        pause = max((after - before for before, after in itertools.pairwise(times)), default=0)
         return f"{len(times)} writes, {failures} failed attempts, longest pause {pause:.1f} s, {reads} checked reads"
 
     def compare(self) -> str:

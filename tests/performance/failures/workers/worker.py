@@ -63,13 +63,13 @@ class Connection:
             try:
                 with self.client() as client:
                     return action(client)
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001
                 report("interrupted", name, error)
                 time.sleep(PAUSE_SECONDS)
 
     def keep_alive(self, ttl: str) -> None:
         lease = self.persist(self.user, lambda client: client.lease(int(ttl)).id)
-        while self.persist(self.user, lambda client: list(client.refresh_lease(lease))[0]).TTL > 0:
+        while self.persist(self.user, lambda client: list(client.refresh_lease(lease))[0]).TTL > 0:  # noqa: RUF015
             report("renewed", self.user)
             time.sleep(int(ttl) / 3)
         report("lost", self.user, "the lease has expired")
@@ -79,7 +79,7 @@ class Connection:
             with self.client() as client:
                 client.put(key, "")
             report("wrote", key)
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             report("failed", key, error)
 
     def watch(self, name: str) -> None:
