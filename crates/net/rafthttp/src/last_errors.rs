@@ -147,15 +147,15 @@ impl Transport {
         }
     }
 
-    /// Returns whether a peer has closed its streams, and its port has refused the last connection.
-    /// A refusal alone may come from a firewall.
+    /// Returns whether a peer is disconnected, and its port has refused the last connection. A
+    /// firewall can refuse too, but it cannot close the streams that were open in an orderly way.
     pub fn is_gone(&self, id: MemberId) -> bool {
         let is_refused = |last: &LastError| matches!(last.cause, Some(Cause::Refused));
         let Some(peer) = self.peer(id).filter(|_| self.active_since(id).is_none()) else {
             return false;
         };
         let status = &peer.pipe.status;
-        status.has_closed.load(Relaxed) && status.dial_error.lock().as_ref().is_some_and(is_refused)
+        !status.was_cut.load(Relaxed) && status.dial_error.lock().as_ref().is_some_and(is_refused)
     }
 
     /// Returns the last error of each direction that has not worked since.

@@ -107,7 +107,6 @@ impl Reader {
     async fn follow(&self, connection: Connection, body: Incoming) {
         let kind = self.kind.as_str();
         self.pipe.status.activate();
-        self.pipe.status.has_closed.store(false, Relaxed);
         tracing::info!(
             "stream-reader-type" = kind,
             "local-member-id" = %self.pipe.config.member,
@@ -116,7 +115,7 @@ impl Reader {
         );
 
         let error = self.read(connection, body).await;
-        self.pipe.status.has_closed.fetch_or(error.is_orderly(), Relaxed);
+        self.pipe.status.was_cut.store(!error.is_orderly(), Relaxed);
         conditions::client_warning!(
             "stream-reader-type" = kind,
             "local-member-id" = %self.pipe.config.member,

@@ -21,8 +21,8 @@ pub(crate) struct Status {
     stats: Arc<PeerStats>,
     active_since: Mutex<Option<Instant>>,
     is_unknown_to_peer: AtomicBool,
-    /// Whether the peer has itself ended its last stream, which a firewall cannot feign.
-    pub(crate) has_closed: AtomicBool,
+    /// Whether the last stream has ended by a reset or a timeout, and not by a close.
+    pub(crate) was_cut: AtomicBool,
     /// Why the last request for a stream failed, if it did.
     pub(crate) dial_error: Mutex<Option<LastError>>,
 }
@@ -34,7 +34,7 @@ impl Status {
             stats,
             active_since: Mutex::new(None),
             is_unknown_to_peer: false.into(),
-            has_closed: false.into(),
+            was_cut: false.into(),
             dial_error: Mutex::default(),
         }
     }

@@ -23,7 +23,11 @@ use rafthttp::{
     dial::{BoxIo, Dialing},
     url::PeerUrl,
 };
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf, copy_bidirectional},
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+};
 
 /// A deterministic source of pseudo-random numbers.
 #[derive(Default)]
@@ -169,4 +173,34 @@ async fn a_peer_is_reported_as_gone_once_per_stream_and_not_while_its_own_connec
     until("both streams have reported", || one.sink.gone.lock().len() >= 2).await;
     tokio::time::sleep(5 * timing().redial).await;
     assert_eq!(*one.sink.gone.lock(), [two.id; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusing_peer_is_gone_unless_its_streams_were_reset() {
+    for is_reset in [false, true] {
+        let (one, two) = (Member::start(1).await, Member::start(2).await);
+        let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", relay.local_addr().unwrap());
+        two.transport.add_peer(one.id, &crate::harness::nowhere()).unwrap();
+        one.transport.add_peer(two.id, &[url]).unwrap();
+        let address = two.urls()[0].replace("http://", "");
+        let relaying = tokio::spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((mut near, _)) = relay.accept().await {
+                if is_reset {
+                    near.set_zero_linger().unwrap();
+                }
+                let mut far = TcpStream::connect(&address).await.unwrap();
+                connections.spawn(async move { copy_bidirectional(&mut near, &mut far).await });
+            }
+        });
+        until("the streams are open", || two.transport.has_streams(one.id)).await;
+        let kinds = [MessageType::MsgApp, MessageType::MsgHeartbeat];
+        two.transport.send(kinds.map(|kind| message(kind, &two, &one, 1)).to_vec());
+        until("both streams have delivered", || one.received().len() == 2).await;
+
+        relaying.abort();
+        until("both streams are refused", || one.sink.gone.lock().len() >= 2).await;
+        assert_eq!(one.transport.is_gone(two.id), !is_reset);
+    }
 }
