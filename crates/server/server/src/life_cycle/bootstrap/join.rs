@@ -134,6 +134,10 @@ fn no_member_list(errors: &[(String, ListError)]) -> Explained {
                 .to_owned(),
         );
     }
+    steps.push(
+        "only if the cluster has never run, start its members with --initial-cluster-state=new"
+            .to_owned(),
+    );
     Explained { error, solution: steps.join("; ") }
 }
 
