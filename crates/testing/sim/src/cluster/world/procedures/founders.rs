@@ -65,6 +65,10 @@ impl Fleet {
         self.note("members are restored alone", writes);
         let token = self.restored_token(writes)?;
         let is_late: bool = self.rng.random();
+        if writes == 0 && !is_late {
+            return self.restore_empty_beside_restored(&token);
+        }
+
         let running = &FOUNDERS[usize::from(!is_late)..];
         for &at in running {
             self.hosts[at].server.volume = Some(self.restored_volume(at, writes, &token)?);
@@ -91,6 +95,25 @@ impl Fleet {
         self.wait_until(Check::EmptyFounder, "it runs", |it| it.server(0).live().is_some())?;
         self.wait(100)?;
         self.await_writes(Check::ProcedureEnds, &FOUNDERS[1..])
+    }
+
+    /// Restores a majority from an empty snapshot, which must yield to data like empty founders.
+    fn restore_empty_beside_restored(&mut self, empty_token: &str) -> Result<(), Failure> {
+        let token = self.restored_token(RESTORED_WRITES)?;
+        self.hosts[0].server.volume = Some(self.restored_volume(0, RESTORED_WRITES, &token)?);
+        self.start(0, &FOUNDERS);
+        self.wait_until(Check::ProcedureEnds, "it runs", |it| it.server(0).live().is_some())?;
+
+        for &at in &FOUNDERS[1..] {
+            self.hosts[at].server.volume = Some(self.restored_volume(at, 0, empty_token)?);
+            self.hosts[at].cause = Some(Cause::OtherData);
+            self.start(at, &FOUNDERS);
+        }
+        // The first to stop leaves the other without a quorum.
+        self.wait_until(Check::EmptyFounder, "an empty member is marked", |fleet| {
+            let mut volumes = FOUNDERS[1..].iter().flat_map(|at| &fleet.server(*at).volume);
+            volumes.any(|it| it.notes.outdated.is_some())
+        })
     }
 
     /// Restores some founders as etcd's tool does, from a snapshot that may be empty, and starts
