@@ -178,7 +178,8 @@ async fn a_peer_is_reported_as_gone_once_per_stream_and_not_while_its_own_connec
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusing_peer_is_gone_unless_its_streams_were_reset() {
     for is_reset in [false, true] {
-        let (one, two) = (Member::start(1).await, Member::start(2).await);
+        let one = Member::start(1).await;
+        let two = Member::start(2).await;
         let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", relay.local_addr().unwrap());
         two.transport.add_peer(one.id, &crate::harness::nowhere()).unwrap();
