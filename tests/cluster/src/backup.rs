@@ -196,7 +196,7 @@ async fn metric(server: &Server, name: &str) -> Result<i64> {
 pub async fn is_shipped(cluster: &Cluster) -> Result<()> {
     for server in cluster.servers() {
         if metric(&server, "is_shipping").await? == 1 {
-            ensure!(metric(&server, "base_time_seconds").await? > 0, "there is no base");
+            ensure!(metric(&server, "base_time_seconds").await? > 0, "there is no full backup");
             let left = metric(&server, "pending_entries").await?;
             ensure!(left == 0, "{left} entries are not in the bucket");
             return Ok(());

@@ -297,8 +297,9 @@ async fn a_member_verifies_its_backup_by_restoring_it() -> Result<()> {
     ensure!(status["last_error"].to_string().contains("it is empty"), "{status}");
     // The other members learn of it from a marker, which the next successful test restore
     // overrides.
-    let base = shipped.newest("base")?;
-    let mut objects = fs::read_dir(base.ancestors().nth(2).context("a timeline")?)?.flatten();
+    let full_backup = shipped.newest("base")?;
+    let mut objects =
+        fs::read_dir(full_backup.ancestors().nth(2).context("a timeline")?)?.flatten();
     ensure!(objects.any(|it| it.file_name().to_string_lossy().starts_with("verify-failed-")));
     shipped.write_until(|status| status["verify_error"] == "").await?;
     shipped.from(&["backup", "verify"])?;
@@ -328,7 +329,7 @@ async fn a_member_with_only_a_public_key_merges_and_verifies_backups() -> Result
 }
 
 #[tokio::test]
-async fn a_restore_skips_a_corrupt_base_and_restores_v2_keys() -> Result<()> {
+async fn a_restore_skips_a_corrupt_full_backup_and_restores_v2_keys() -> Result<()> {
     let mut shipped = Shipped::with(&["--enable-v2"]).await?;
     shipped.http("PUT /v2/keys/old?value=kept").await?;
     shipped.run(&["backup", "now"])?;

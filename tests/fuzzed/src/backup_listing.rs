@@ -53,13 +53,13 @@ fn names(input: &mut Input<'_>) -> Vec<String> {
     let term = input.number();
     let revision = input.number();
     let time = time_ms(input);
-    let base = format!("base/{index:016x}-{term:016x}-{revision:016x}-{time:012x}");
+    let full_backup = format!("base/{index:016x}-{term:016x}-{revision:016x}-{time:012x}");
     let files = match input.below(12) {
-        0..=2 => vec![format!("{base}/db"), format!("{base}/info.json")],
+        0..=2 => vec![format!("{full_backup}/db"), format!("{full_backup}/info.json")],
         3 => {
             let verified =
                 format!("{}-{:012x}", input.pick(&["checked", "restored"]), time_ms(input));
-            vec![format!("{base}/{}", input.pick(&["db", "info.json", &verified]))]
+            vec![format!("{full_backup}/{}", input.pick(&["db", "info.json", &verified]))]
         }
         4 => vec![format!("idle/{index:016x}-{time:012x}")],
         5 => {

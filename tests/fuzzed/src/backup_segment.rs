@@ -216,10 +216,10 @@ fn read(name: names::Segment, pack: &[u8], keys: &Keys) -> Result<Vec<Segment>, 
 /// Replays the segments on an empty full backup. A member must be able to open the result.
 fn replay(name: names::Segment, segments: &[Segment], target: Target) -> Result<(), &'static str> {
     const REFUSED: &str = "replay-refused";
-    let base = FullBackup { index: RaftIndex(0), term: Term(0), revision: 1, time_ms: 0 };
+    let full_backup = FullBackup { index: RaftIndex(0), term: Term(0), revision: 1, time_ms: 0 };
     let objects = [
-        Object::Snapshot(TIMELINE, base),
-        Object::Info(TIMELINE, base),
+        Object::Snapshot(TIMELINE, full_backup),
+        Object::Info(TIMELINE, full_backup),
         Object::Segment(TIMELINE, name),
     ];
     let catalog = Catalog::read(objects.map(|object| (object.to_string(), 1)));

@@ -139,10 +139,10 @@ impl fmt::Display for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Object::Snapshot(timeline, full_backup) => {
-                write!(f, "{}{full_backup}/db", timeline.base_prefix())
+                write!(f, "{}{full_backup}/db", timeline.full_backup_prefix())
             }
             Object::Info(timeline, full_backup) => {
-                write!(f, "{}{full_backup}/info.json", timeline.base_prefix())
+                write!(f, "{}{full_backup}/info.json", timeline.full_backup_prefix())
             }
             Object::Segment(timeline, segment) => write!(f, "{}{segment}", timeline.log_prefix()),
             Object::Idle(timeline, Idle { index, time_ms }) => {
@@ -150,7 +150,7 @@ impl fmt::Display for Object {
             }
             Object::Verification(timeline, Verification { time_ms, full_backup, is_restored }) => {
                 let kind = if *is_restored { "restored" } else { "checked" };
-                write!(f, "{}{full_backup}/{kind}-{time_ms:012x}", timeline.base_prefix())
+                write!(f, "{}{full_backup}/{kind}-{time_ms:012x}", timeline.full_backup_prefix())
             }
         }
     }
@@ -163,7 +163,7 @@ impl Timeline {
     }
 
     /// Returns the prefix of the timeline's full backups and their verification markers.
-    pub fn base_prefix(&self) -> String {
+    pub fn full_backup_prefix(&self) -> String {
         format!("{ROOT}{self}/base/")
     }
 

@@ -242,7 +242,7 @@ mod tests {
         let put_full_backup = |index: u64, metadata: Vec<u8>| {
             let full_backup =
                 FullBackup { index: RaftIndex(index), term, revision: 1, time_ms: index };
-            put(Object::Snapshot(timeline, full_backup), b"image".to_vec());
+            put(Object::Snapshot(timeline, full_backup), b"snapshot".to_vec());
             put(Object::Info(timeline, full_backup), metadata);
         };
         let read = || {

@@ -132,8 +132,8 @@ fn a_verification_that_fails_elsewhere_is_reported_until_one_succeeds() -> Resul
         ctl.prints(&format!("{verify} --max-age=1h"), 0, &[]).await?;
         ctl.prints(&format!("{verify} --max-age=1ms"), 1, &["more than --max-age"]).await?;
         for timeline in fs::read_dir(bucket.path().join("v1"))? {
-            for base in fs::read_dir(timeline?.path().join("base"))? {
-                fs::write(base?.path().join("db"), "corrupt")?;
+            for full_backup in fs::read_dir(timeline?.path().join("base"))? {
+                fs::write(full_backup?.path().join("db"), "corrupt")?;
             }
         }
         ctl.prints(&verify, 1, &["cannot restore"]).await?;

@@ -15,24 +15,24 @@ fn segment(first: u64, last: u64) -> Segment {
     }
 }
 
-const HISTORY: Timeline = Timeline { start_ms: 1_766_499_999_999, cluster: ClusterId(0xcdf8) };
+const TIMELINE: Timeline = Timeline { start_ms: 1_766_499_999_999, cluster: ClusterId(0xcdf8) };
 
 #[test]
 fn names_are_as_documented() {
     let full_backup = FullBackup { index: RaftIndex(10), term: Term(2), revision: 9, time_ms: 255 };
     let names = [
         (
-            Object::Snapshot(HISTORY, full_backup),
+            Object::Snapshot(TIMELINE, full_backup),
             "v1/019b4b9ae0ff-000000000000cdf8/base/\
              000000000000000a-0000000000000002-0000000000000009-0000000000ff/db",
         ),
         (
-            Object::Info(HISTORY, full_backup),
+            Object::Info(TIMELINE, full_backup),
             "v1/019b4b9ae0ff-000000000000cdf8/base/\
              000000000000000a-0000000000000002-0000000000000009-0000000000ff/info.json",
         ),
         (
-            Object::Segment(HISTORY, segment(11, 4096)),
+            Object::Segment(TIMELINE, segment(11, 4096)),
             "v1/019b4b9ae0ff-000000000000cdf8/log/000000000000000b-0000000000001000-\
              0000000000000003-deadbeef-0000000000000011-019b4b9ae100",
         ),
@@ -40,14 +40,14 @@ fn names_are_as_documented() {
     for (object, name) in names {
         assert_eq!(object.to_string(), name);
         assert_eq!(Object::parse(name), Some(object));
-        assert_eq!(object.timeline(), HISTORY);
-        assert!(name.starts_with(&HISTORY.prefix()));
+        assert_eq!(object.timeline(), TIMELINE);
+        assert!(name.starts_with(&TIMELINE.prefix()));
     }
 }
 
 #[test]
 fn other_names_are_ignored() {
-    let good = Object::Segment(HISTORY, segment(11, 4096)).to_string();
+    let good = Object::Segment(TIMELINE, segment(11, 4096)).to_string();
     let bad = [
         String::new(),
         "v1/".to_owned(),
@@ -63,9 +63,9 @@ fn other_names_are_ignored() {
         format!("{good}/db"),
         format!("{good}.tmp"),
         // A reversed range, and indexes that no entry can have.
-        Object::Segment(HISTORY, segment(12, 11)).to_string(),
-        Object::Segment(HISTORY, segment(0, 11)).to_string(),
-        Object::Segment(HISTORY, segment(11, u64::MAX)).to_string(),
+        Object::Segment(TIMELINE, segment(12, 11)).to_string(),
+        Object::Segment(TIMELINE, segment(0, 11)).to_string(),
+        Object::Segment(TIMELINE, segment(11, u64::MAX)).to_string(),
     ];
     for name in bad {
         assert_eq!(Object::parse(&name), None, "{name}");

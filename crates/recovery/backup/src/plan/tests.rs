@@ -277,8 +277,8 @@ proptest! {
 
 #[test]
 fn a_full_backup_without_its_metadata_is_incomplete() {
-    let image = Object::Snapshot(timeline_at(1), full_backup(10)).to_string();
-    let catalog = Catalog::read([(image, 10)]);
+    let snapshot = Object::Snapshot(timeline_at(1), full_backup(10)).to_string();
+    let catalog = Catalog::read([(snapshot, 10)]);
     assert_eq!(catalog.plan(Target::Latest, None), Err(PlanError::Nothing));
     assert_eq!(catalog.timelines[&timeline_at(1)].fragments.len(), 1);
 }

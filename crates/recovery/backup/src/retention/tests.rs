@@ -36,7 +36,7 @@ fn segment(first: u64, last: u64) -> Segment {
 
 fn names(objects: &[Object]) -> Vec<String> {
     let short = |object: &Object| match object {
-        Object::Snapshot(_, full_backup) => format!("image {}", full_backup.index),
+        Object::Snapshot(_, full_backup) => format!("snapshot {}", full_backup.index),
         Object::Info(_, full_backup) => format!("info {}", full_backup.index),
         Object::Segment(_, segment) => format!("{}-{}", segment.first, segment.last),
         Object::Idle(_, idle) => format!("idle {}", idle.index),
@@ -47,9 +47,10 @@ fn names(objects: &[Object]) -> Vec<String> {
 
 #[test]
 fn a_full_backup_that_is_listed_twice_is_not_abandoned() {
-    let image = Object::Snapshot(timeline(1), full_backup(1));
+    let snapshot = Object::Snapshot(timeline(1), full_backup(1));
     let info = Object::Info(timeline(1), full_backup(1));
-    let catalog = Catalog::read([image, info, image, info].map(|object| (object.to_string(), 9)));
+    let catalog =
+        Catalog::read([snapshot, info, snapshot, info].map(|object| (object.to_string(), 9)));
     assert_eq!(expired(&catalog, timeline(1), 2 * DAY_MS, &Keep::default()), []);
 }
 
@@ -67,7 +68,7 @@ fn one_full_backup_per_day_is_kept() {
     let keep = Keep { moments_ms: 2 * DAY_MS, days: 5 };
     let gone = expired(&catalog, timeline(1), 41 * DAY_MS + HOUR_MS, &keep);
     let text = names(&gone);
-    assert_eq!(text[..4], ["info 25", "image 25", "info 37", "image 37"]);
+    assert_eq!(text[..4], ["info 25", "snapshot 25", "info 37", "snapshot 37"]);
     let kept = |full_backup: u64| !text.contains(&format!("info {full_backup}"));
     // Days 36 to 38 keep their first full backup, and days 39 and 40 keep both.
     for (day, first, second) in [

@@ -72,7 +72,8 @@ impl Scope {
         let Some(settled) = settled(cx, timeline) else { return Scope::since(timeline) };
         let from = changed.unwrap_or(settled).min(settled);
 
-        let mut ranges = vec![NameRange { prefix: timeline.base_prefix(), after: String::new() }];
+        let mut ranges =
+            vec![NameRange { prefix: timeline.full_backup_prefix(), after: String::new() }];
         if has_idled {
             let oldest = cx.listing.contents(timeline).and_then(|it| it.idle.first());
             let mut after = match oldest {

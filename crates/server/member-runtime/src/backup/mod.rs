@@ -3,13 +3,13 @@
 //!
 //! ```text
 //! WAL     -> log.rs -> shipper -> objects.rs -> object storage
-//! backend -> base.rs ------------------^
+//! backend -> full_backup.rs -----------^
 //! ```
 //!
 //! Nothing here delays a client: the WAL is read as a file, and the backend in a read transaction.
 //! Storage that does not respond costs disk space, up to a limit.
 
-mod base;
+mod full_backup;
 mod hashes;
 mod idle;
 mod keys;
@@ -137,7 +137,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         messages: messages.clone(),
         status: status.clone(),
         warnings: Warnings::default(),
-        base_info: base_info(handle, &options),
+        common_info: common_info(handle, &options),
         hashes: Hashes::new(options.verify_every),
         verifier: Verifier::new(handle, options.url, options.key_file),
         handle: handle.clone(),
@@ -171,7 +171,7 @@ fn recovery_points(handle: &Handle) -> BTreeMap<ClusterId, RecoveryPoint> {
 }
 
 /// Returns the fields of [`Info`] that are the same in all full backups of this member.
-fn base_info(handle: &Handle, options: &Options) -> Info {
+fn common_info(handle: &Handle, options: &Options) -> Info {
     Info {
         version: ::backup::info::VERSION,
         cluster_id: handle.cluster().to_string(),
@@ -196,7 +196,7 @@ struct Shipping {
     warnings: Warnings,
     key_file: KeyFile,
     timeline_file: TimelineFile,
-    base_info: Info,
+    common_info: Info,
     hashes: Hashes,
     verifier: Verifier,
 }
@@ -366,7 +366,7 @@ impl Shipping {
         let time =
             Duration::from_millis(deadline_ms.saturating_sub(self.handle.status.clock.now_ms()));
         let handle = self.handle.clone();
-        let base_info = self.base_info.clone();
+        let common_info = self.common_info.clone();
         let objects = self.objects.until(Instant::now() + time);
         let verifier = self.verifier.clone();
         let messages = self.messages.clone();
@@ -385,16 +385,14 @@ impl Shipping {
                 Work::List { scope } => objects.list(&scope).map(Response::Listing),
                 Work::Put { name, bytes } => objects.put(&name, bytes).map(Response::Stored),
                 Work::Store { name, bytes } => objects.store(&name, bytes).map(|()| Response::Done),
-                Work::Copy { timeline: history, chain, into } => {
-                    objects.copy(history, &chain, into)
-                }
+                Work::Copy { timeline, chain, into } => objects.copy(timeline, &chain, into),
                 Work::Delete { names } => objects.delete(&names),
-                Work::FullBackup { timeline: history, clock_ahead_ms } => {
-                    base::make(&handle, &objects, history, clock_ahead_ms, base_info)
+                Work::FullBackup { timeline, clock_ahead_ms } => {
+                    full_backup::make(&handle, &objects, timeline, clock_ahead_ms, common_info)
                         .map(Response::Snapshot)
                 }
                 Work::Publish(snapshot) => {
-                    base::publish(&objects, &snapshot).map(Response::FullBackup)
+                    full_backup::publish(&objects, &snapshot).map(Response::FullBackup)
                 }
                 Work::Verify(plan) => {
                     verifier.run(&handle, &objects, &plan).map(|()| Response::Done)

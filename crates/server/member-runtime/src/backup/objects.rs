@@ -120,17 +120,17 @@ impl Objects {
     /// Verifies a chain of segments, and merges them into the segment `into` if that is given.
     pub(super) fn copy(
         &self,
-        history: Timeline,
+        timeline: Timeline,
         chain: &[Segment],
         into: Option<Segment>,
     ) -> Result<Response> {
-        let mut writer = into.map(|into| self.write(Object::Segment(history, into)));
+        let mut writer = into.map(|into| self.write(Object::Segment(timeline, into)));
         let mut nowhere = io::sink();
         let target = writer.as_mut().map_or(&mut nowhere as &mut dyn Write, |writer| writer);
 
         let mut requests = chain.iter().map(|segment| {
             let bucket = self.bucket.clone();
-            let name = Object::Segment(history, *segment).to_string();
+            let name = Object::Segment(timeline, *segment).to_string();
             self.threads.spawn(async move { bucket.read(&name).await })
         });
         let mut ahead = VecDeque::new();

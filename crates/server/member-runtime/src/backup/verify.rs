@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use restore::{Fetch, Reporter, State};
 use vfs::{Fs, os::OsFs};
 
-use super::{base, objects::Objects};
+use super::{full_backup, objects::Objects};
 use crate::{common::clock::unix_ms, handle::Handle};
 
 /// The directory of a test restore. It is next to `snap`, because the data directory is the only
@@ -253,16 +253,17 @@ fn memory(limit: u64, read: vfs::memory::Read<'_>) -> (u64, u64) {
 
 /// Reads every byte that a restore would read, checks the checksums, and records the verification.
 fn check(objects: &Objects, plan: &Plan) -> Result<()> {
-    let Plan { timeline: history, full_backup: base, .. } = *plan;
+    let Plan { timeline, full_backup, .. } = *plan;
     let verification = Object::Verification(
-        history,
-        Verification { time_ms: unix_ms(), full_backup: base, is_restored: false },
+        timeline,
+        Verification { time_ms: unix_ms(), full_backup, is_restored: false },
     );
-    let info = objects.wait(objects.bucket.get(&Object::Info(history, base).to_string()))?;
-    base::read_back(objects, Object::Snapshot(history, base), &Info::read(&info)?)?;
+    let info =
+        objects.wait(objects.bucket.get(&Object::Info(timeline, full_backup).to_string()))?;
+    full_backup::read_back(objects, Object::Snapshot(timeline, full_backup), &Info::read(&info)?)?;
     let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
     if let Response::Corrupt(_, why) | Response::Failed(why) =
-        objects.copy(history, &chain, None)?
+        objects.copy(timeline, &chain, None)?
     {
         bail!(why);
     }

@@ -53,7 +53,7 @@ impl Backup {
 
     /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all
     /// others.
-    pub fn make_base(&self, accept: bool) {
+    pub fn take_full_backup(&self, accept: bool) {
         // The request is dropped if the member is stopping.
         let _stopping = self.messages.send(Message::Command(Event::TakeFullBackup { accept }));
     }

@@ -31,7 +31,7 @@ pub(crate) async fn status(
     })
 }
 
-pub(crate) async fn make_base(
+pub(crate) async fn take_full_backup(
     member: &Handle,
     _: &Caller,
     request: MakeBaseRequest,
@@ -44,7 +44,7 @@ pub(crate) async fn make_base(
     if request.allow_unencrypted {
         backup.allow_unencrypted();
     }
-    backup.make_base(request.accept_timeline);
+    backup.take_full_backup(request.accept_timeline);
     Ok(MakeBaseResponse { header: Some(member.status.header(0)), asked_ms })
 }
 

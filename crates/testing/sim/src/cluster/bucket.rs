@@ -181,9 +181,9 @@ impl Bucket {
         }
     }
 
-    fn merged(&self, history: Timeline, chain: &[Segment]) -> Result<Bytes, PackError> {
+    fn merged(&self, timeline: Timeline, chain: &[Segment]) -> Result<Bytes, PackError> {
         let open = |segment| {
-            let found = self.get(&names::Object::Segment(history, segment).to_string());
+            let found = self.get(&names::Object::Segment(timeline, segment).to_string());
             found.map(io::Cursor::new).ok_or(io::ErrorKind::NotFound.into())
         };
         let mut merged = Vec::new();
@@ -265,15 +265,13 @@ impl Bucket {
                 let found = found.map(|(name, object)| (name.clone(), object.bytes.len() as u64));
                 return Response::Listing(found.collect());
             }
-            Work::Copy { timeline: history, chain, into } => {
-                match (self.merged(history, &chain), into) {
-                    (Err(error), _) => return error.into(),
-                    (Ok(_), None) => return Response::Done,
-                    (Ok(bytes), Some(into)) => {
-                        (names::Object::Segment(history, into).to_string(), bytes)
-                    }
+            Work::Copy { timeline, chain, into } => match (self.merged(timeline, &chain), into) {
+                (Err(error), _) => return error.into(),
+                (Ok(_), None) => return Response::Done,
+                (Ok(bytes), Some(into)) => {
+                    (names::Object::Segment(timeline, into).to_string(), bytes)
                 }
-            }
+            },
             Work::Verify(plan) => {
                 let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
                 if let Err(error) = self.merged(plan.timeline, &chain) {

@@ -17,10 +17,10 @@ impl Backup {
         self.revision.set(status.revision);
         self.entries.set(i64::try_from(status.entries_behind).unwrap_or(i64::MAX));
         self.time.set(seconds(status.time_ms));
-        self.base_time.set(seconds(status.full_backup_time_ms));
+        self.full_backup_time.set(seconds(status.full_backup_time_ms));
 
         let now_ms = crate::common::clock::unix_ms();
-        let begun_ms = status.timeline.map_or(now_ms, |history| history.start_ms);
+        let begun_ms = status.timeline.map_or(now_ms, |timeline| timeline.start_ms);
         let age = |ms| seconds(now_ms.saturating_sub(if ms == 0 { begun_ms } else { ms }));
         self.restored.set(age(status.restored_ms));
         self.checked.set(age(status.checked_ms));
@@ -31,7 +31,7 @@ impl Backup {
         let counters = [
             (&self.segments, status.segments),
             (&self.bytes, status.bytes),
-            (&self.bases, status.full_backups),
+            (&self.full_backups, status.full_backups),
             (&self.failures, status.failures),
             (&self.lost, status.lost),
         ];

@@ -308,7 +308,7 @@ series! {
         entries: IntGauge "oxetcd_backup_pending_entries"
             "Committed Raft entries that are not yet confirmed to be restorable.";
         time: IntGauge "oxetcd_backup_last_time_seconds" "Unix time of the latest restore point.";
-        base_time: IntGauge "oxetcd_backup_base_time_seconds"
+        full_backup_time: IntGauge "oxetcd_backup_base_time_seconds"
             "Unix time of the latest full backup, or 0 if there is none.";
         restored: IntGauge "oxetcd_backup_restored_age_seconds"
             "Time since a test restore last verified the backup, or the age of the backup timeline \
@@ -324,7 +324,7 @@ series! {
             "Backup segments (batches of Raft entries) uploaded by this member.";
         bytes: IntCounter "oxetcd_backup_bytes_total"
             "Uncompressed size of the backup segments uploaded by this member.";
-        bases: IntCounter "oxetcd_backup_bases_total" "Full backups uploaded by this member.";
+        full_backups: IntCounter "oxetcd_backup_bases_total" "Full backups uploaded by this member.";
         failures: IntCounter "oxetcd_backup_failures_total"
             "Requests to the backup storage that failed or timed out.";
         lost: IntCounter "oxetcd_backup_lost_total"

@@ -214,7 +214,7 @@ methods! {
     HealthWatch ServerStream Open Read health::watch [Urgent];
 
     BackupStatus Unary Root Diagnosis backup::status [Learner];
-    TakeFullBackup Unary Root Write backup::make_base;
+    TakeFullBackup Unary Root Write backup::take_full_backup;
 
     Inspect Unary User Diagnosis operations::inspect [Learner, Urgent, BeforeReady];
     SetAutopilot Unary Root Write operations::set_autopilot;

@@ -261,7 +261,7 @@ impl World {
                     let response = Box::new(response);
                     self.schedule(1_000, member, Task::Shipped { number, response });
                 }
-                Work::FullBackup { timeline: history, clock_ahead_ms } => {
+                Work::FullBackup { timeline, clock_ahead_ms } => {
                     let time_ms = self.wall_ms(member).saturating_add_signed(-clock_ahead_ms);
                     let mut made = None;
                     let now_ms = self.clock(member);
@@ -269,15 +269,15 @@ impl World {
                         made = Some(live.full_backup(time_ms, now_ms)?);
                         Ok(())
                     })?;
-                    let Some((base, image)) = made else { return Ok(()) };
+                    let Some((full_backup, image)) = made else { return Ok(()) };
                     if let Some(backup) = &mut self.backup {
-                        backup.promises.taken_us.insert((history, base), self.now_us);
+                        backup.promises.taken_us.insert((timeline, full_backup), self.now_us);
                     }
                     self.send_to_bucket(
                         member,
                         life,
                         number,
-                        BucketRequest::FullBackup(history, base, image),
+                        BucketRequest::FullBackup(timeline, full_backup, image),
                     );
                 }
                 Work::Propose => {
@@ -315,13 +315,15 @@ impl World {
         let mut ask = |work| bucket.respond(work, fault_rates, now_us, faulty, rng);
         let response = match request {
             BucketRequest::Plain(work) => ask(work),
-            BucketRequest::FullBackup(history, base, bytes) => {
-                let name = Object::Snapshot(history, base).to_string();
+            BucketRequest::FullBackup(timeline, full_backup, bytes) => {
+                let name = Object::Snapshot(timeline, full_backup).to_string();
                 match ask(Work::Store { name, bytes }) {
                     Some(Response::Done) if !may_read => {
                         Some(Response::Failed("access denied".to_owned()))
                     }
-                    Some(Response::Done) => Some(Response::Snapshot(snapshot(history, base))),
+                    Some(Response::Done) => {
+                        Some(Response::Snapshot(snapshot(timeline, full_backup)))
+                    }
                     other => other,
                 }
             }

@@ -51,8 +51,8 @@ pub(super) fn ls(invocation: &Invocation) -> Outcome {
 fn record(row: &Row) -> Record {
     let first = row.span.first();
     let last = row.span.plan.end_point();
-    let bases: Vec<String> =
-        row.span.full_backups.iter().map(|(base, _)| Moment(base.time_ms).to_string()).collect();
+    let times: Vec<String> =
+        row.span.full_backups.iter().map(|(full, _)| Moment(full.time_ms).to_string()).collect();
     Record {
         columns: vec![
             ("from", Value::Moment(first.time_ms)),
@@ -60,7 +60,7 @@ fn record(row: &Row) -> Record {
             ("gap_before_ms", Value::Took(row.gap_ms)),
             ("first_revision", Value::Number(first.revision.unsigned_abs())),
             ("last_revision", Value::Number(last.revision.unsigned_abs())),
-            ("bases", Value::Number(bases.len() as u64)),
+            ("bases", Value::Number(times.len() as u64)),
             ("segments", Value::Number(row.segments)),
             ("size", Value::Bytes(row.bytes)),
             ("restored", Value::Moment(row.restored_ms)),
@@ -68,7 +68,7 @@ fn record(row: &Row) -> Record {
         ],
         details: vec![
             ("cluster_id", Value::Id(first.timeline.cluster.0)),
-            ("base_times", Value::Text(bases.join(" "))),
+            ("base_times", Value::Text(times.join(" "))),
             ("first_index", Value::Number(first.index.0)),
             ("last_index", Value::Number(last.index.0)),
             ("origin", Value::Text(row.origin.map_or("", Kind::name).to_owned())),
@@ -85,14 +85,14 @@ fn describe(row: &Row) -> String {
         text += &format!("  gap of {gap} that cannot be restored\n");
     }
     let plural = |count: u64| if count == 1 { "" } else { "s" };
-    let bases = row.span.full_backups.len() as u64;
+    let count = row.span.full_backups.len() as u64;
     text += &format!(
-        "{} to {}, revisions {} to {}\n  {bases} full backup{}, {} segment{}, {}; timeline {}\n",
+        "{} to {}, revisions {} to {}\n  {count} full backup{}, {} segment{}, {}; timeline {}\n",
         Moment(first.time_ms),
         Moment(last.time_ms),
         first.revision,
         last.revision,
-        plural(bases),
+        plural(count),
         row.segments,
         plural(row.segments),
         size::bytes(row.bytes),
@@ -244,7 +244,7 @@ fn rows(catalog: &Catalog) -> Vec<Row> {
         let first = span.first();
         let end = span.plan.end();
         let contents = &catalog.timelines[&first.timeline];
-        let has = |base| span.full_backups.iter().any(|(own, _)| *own == base);
+        let has = |full| span.full_backups.iter().any(|(own, _)| *own == full);
         let restores = contents
             .verifications
             .iter()
@@ -255,13 +255,13 @@ fn rows(catalog: &Catalog) -> Vec<Row> {
         let before = spans[..at].iter().rfind(|before| lineage.contains(&before.plan.timeline));
         let is_first = before.is_none_or(|before| before.plan.timeline != first.timeline);
         let is_last = spans.get(at + 1).is_none_or(|next| next.plan.timeline != first.timeline);
-        let base_bytes: u64 = span.full_backups.iter().map(|(_, bytes)| bytes).sum();
+        let full_bytes: u64 = span.full_backups.iter().map(|(_, bytes)| bytes).sum();
         Row {
             span: span.clone(),
             origin: catalog.origins(first.timeline).pop().filter(|_| is_first).map(|of| of.kind),
             restored_ms: restores.map(|verification| verification.time_ms).max().unwrap_or(0),
             segments: within.clone().count() as u64,
-            bytes: base_bytes + within.map(|(_, bytes)| bytes).sum::<u64>(),
+            bytes: full_bytes + within.map(|(_, bytes)| bytes).sum::<u64>(),
             gap_ms: before.map_or(0, |before| first.time_ms.saturating_sub(before.plan.end_ms())),
             is_cut_off: is_last && !span.plan.is_reached,
         }
@@ -276,20 +276,20 @@ mod tests {
 
     use super::*;
 
-    fn history(start_ms: u64) -> Timeline {
+    fn timeline(start_ms: u64) -> Timeline {
         Timeline { start_ms, cluster: ClusterId(7) }
     }
 
     /// Returns a full backup whose revision and time derive from its index.
-    fn base(history: Timeline, index: u64) -> [(String, u64); 2] {
+    fn full_backup(timeline: Timeline, index: u64) -> [(String, u64); 2] {
         let time_ms = index * 1000;
         let revision = index as i64;
-        let base = FullBackup { index: RaftIndex(index), term: Term(1), revision, time_ms };
-        let image = Object::Snapshot(history, base).to_string();
-        [(image, 100), (Object::Info(history, base).to_string(), 1)]
+        let full = FullBackup { index: RaftIndex(index), term: Term(1), revision, time_ms };
+        let snapshot = Object::Snapshot(timeline, full).to_string();
+        [(snapshot, 100), (Object::Info(timeline, full).to_string(), 1)]
     }
 
-    fn segment(history: Timeline, first: u64, last: u64) -> (String, u64) {
+    fn segment(timeline: Timeline, first: u64, last: u64) -> (String, u64) {
         let segment = Segment {
             first: RaftIndex(first),
             last: RaftIndex(last),
@@ -298,19 +298,19 @@ mod tests {
             revision: last as i64,
             time_ms: last * 1000,
         };
-        (Object::Segment(history, segment).to_string(), 10)
+        (Object::Segment(timeline, segment).to_string(), 10)
     }
 
     #[test]
     fn a_gap_ends_a_span_and_a_full_backup_begins_the_next() {
-        let old = history(1);
-        let new = history(2);
+        let old = timeline(1);
+        let new = timeline(2);
         let mut names = Vec::new();
-        names.extend(base(old, 5));
-        names.extend(base(old, 8));
+        names.extend(full_backup(old, 5));
+        names.extend(full_backup(old, 8));
         names.extend([segment(old, 6, 7), segment(old, 8, 10), segment(old, 20, 22)]);
-        names.extend(base(old, 21));
-        names.extend(base(new, 22));
+        names.extend(full_backup(old, 21));
+        names.extend(full_backup(new, 22));
         let found = rows(&Catalog::read(names));
         let short: Vec<_> = found
             .iter()
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     fn there_is_no_span_without_a_full_backup() {
         assert_eq!(rows(&Catalog::default()), []);
-        let lone = [segment(history(1), 1, 4)];
+        let lone = [segment(timeline(1), 1, 4)];
         assert_eq!(rows(&Catalog::read(lone)), []);
     }
 }

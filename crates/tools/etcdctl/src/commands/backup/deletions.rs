@@ -87,9 +87,9 @@ impl<'a> Search<'a> {
         let catalog = fetch.catalog()?;
         let mut bounds = Vec::new();
         for span in catalog.spans_of(&catalog.timelines(selection).map_err(Failure::error)?) {
-            let ends = span.full_backups.iter().skip(1).map(|(base, _)| base.index);
+            let ends = span.full_backups.iter().skip(1).map(|(full, _)| full.index);
             let parts = span.full_backups.iter().zip(ends.chain([span.plan.end()]));
-            bounds.extend(parts.map(|((base, _), end)| (span.plan.timeline, *base, end)));
+            bounds.extend(parts.map(|((full, _), end)| (span.plan.timeline, *full, end)));
         }
         bounds.reverse();
         Ok(Search { fetch, catalog, bounds, periods: HashMap::new(), keys, selects })
@@ -106,8 +106,8 @@ impl<'a> Search<'a> {
 
     /// Returns the last deletion of a key up to a revision, if it is within reach.
     pub(super) fn last(&mut self, key: &[u8], revision: i64) -> Result<Option<Deletion>, Failure> {
-        let first = self.bounds.iter().find(|(_, base, _)| base.revision < revision);
-        let since_ms = first.map_or(0, |(_, base, _)| base.time_ms.saturating_sub(REACH_MS));
+        let first = self.bounds.iter().find(|(_, full, _)| full.revision < revision);
+        let since_ms = first.map_or(0, |(_, full, _)| full.time_ms.saturating_sub(REACH_MS));
         for number in self.numbers(since_ms, revision) {
             let mut deletions = self.period(number)?.deletions.iter();
             if let Some(found) = deletions.rfind(|of| of.key == key && of.at.revision <= revision) {
@@ -166,7 +166,7 @@ impl<'a> Search<'a> {
 
     /// Returns the periods that have writes from a time up to a revision, newest first.
     fn numbers(&self, since_ms: u64, revision: i64) -> Vec<usize> {
-        let oldest = self.bounds.iter().position(|(_, base, _)| base.time_ms < since_ms);
+        let oldest = self.bounds.iter().position(|(_, full, _)| full.time_ms < since_ms);
         let numbers = 0..oldest.map_or(self.bounds.len(), |number| number + 1);
         numbers.filter(|number| self.bounds[*number].1.revision < revision).collect()
     }
@@ -177,19 +177,19 @@ impl<'a> Search<'a> {
         index: RaftIndex,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<State, Failure> {
-        let (timeline, base, _) = self.bounds[number];
+        let (timeline, full, _) = self.bounds[number];
         let plan =
-            self.catalog.timelines[&timeline].plan_from(timeline, base, Target::Index(index));
+            self.catalog.timelines[&timeline].plan_from(timeline, full, Target::Index(index));
         State::observed(self.fetch, &plan, observe)
     }
 
     fn read(&self, number: usize) -> Result<Period, Failure> {
-        let (timeline, base, end) = self.bounds[number];
+        let (timeline, full, end) = self.bounds[number];
         let mut versions: BTreeMap<Bytes, Vec<(Point, Option<Active>)>> =
             self.keys.iter().map(|key| (key.clone(), Vec::new())).collect();
         let mut observe = |change: &Change<'_>| {
             let Change { index, revision, time_ms, .. } = *change;
-            for event in change.events.iter().filter(|_| index > base.index) {
+            for event in change.events.iter().filter(|_| index > full.index) {
                 if !versions.contains_key(&event.key) && !(self.selects)(&event.key) {
                     continue;
                 }
@@ -207,7 +207,7 @@ impl<'a> Search<'a> {
         // Without changes, the keys were the same at the start.
         if versions.values().any(|list| !list.is_empty()) {
             drop(state);
-            state = self.replay(number, base.index, &mut |_| {})?;
+            state = self.replay(number, full.index, &mut |_| {})?;
         }
         let start = Source::backup(&state)?;
         let mut deletions = Vec::new();

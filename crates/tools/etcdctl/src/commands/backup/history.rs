@@ -213,15 +213,15 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
     let mut end = None::<(i64, u64)>;
     for span in &spans[skipped..] {
         let timeline = span.plan.timeline;
-        let base = span.full_backups.iter().rfind(|(base, _)| base.time_ms <= since_ms);
-        let base = base.map_or(span.plan.full_backup, |(base, _)| *base);
-        if let Some((revision, time_ms)) = end.filter(|(revision, _)| *revision < base.revision) {
+        let full = span.full_backups.iter().rfind(|(full, _)| full.time_ms <= since_ms);
+        let full = full.map_or(span.plan.full_backup, |(full, _)| *full);
+        if let Some((revision, time_ms)) = end.filter(|(revision, _)| *revision < full.revision) {
             eprintln!(
                 "Warning: the backup has no changes between revision {revision} ({}) and revision \
                  {} ({})",
                 Moment(time_ms),
-                base.revision,
-                Moment(base.time_ms)
+                full.revision,
+                Moment(full.time_ms)
             );
             versions.interrupt();
         }
@@ -230,22 +230,22 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
             versions.interrupt();
         }
         let plan =
-            |index| catalog.timelines[&timeline].plan_from(timeline, base, Target::Index(index));
+            |index| catalog.timelines[&timeline].plan_from(timeline, full, Target::Index(index));
         let mut replay = || -> Result<(i64, u64), Failure> {
-            let kv = Source::backup(&State::temporary(fetch, &plan(base.index))?)?.get(key)?;
+            let kv = Source::backup(&State::temporary(fetch, &plan(full.index))?)?.get(key)?;
             versions.add(Version {
-                index: base.index,
-                revision: kv.as_ref().map_or(base.revision, |kv| kv.mod_revision),
-                time_ms: base.time_ms,
+                index: full.index,
+                revision: kv.as_ref().map_or(full.revision, |kv| kv.mod_revision),
+                time_ms: full.time_ms,
                 is_time_exact: false,
                 is_from_full_backup: true,
                 kv,
             });
-            if span.plan.end() <= base.index {
-                return Ok((base.revision, base.time_ms));
+            if span.plan.end() <= full.index {
+                return Ok((full.revision, full.time_ms));
             }
             let state = State::observed(fetch, &plan(span.plan.end()), &mut |change| {
-                if let Some(version) = Version::of(change, key).filter(|of| of.index > base.index) {
+                if let Some(version) = Version::of(change, key).filter(|of| of.index > full.index) {
                     versions.add(version);
                 }
             })?;

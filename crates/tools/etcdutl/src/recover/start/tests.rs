@@ -60,9 +60,9 @@ fn seen(survivor: &MemberReport) -> Seen<'_> {
 
 fn backup_at(revision: i64) -> Catalog {
     let mut catalog = Catalog::default();
-    let base = FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms: 1 };
+    let full_backup = FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms: 1 };
     let timeline = Timeline { start_ms: 1, cluster: ClusterId(1) };
-    catalog.timelines.entry(timeline).or_default().full_backups.insert(base, 1);
+    catalog.timelines.entry(timeline).or_default().full_backups.insert(full_backup, 1);
     catalog
 }
 

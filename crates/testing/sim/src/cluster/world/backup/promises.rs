@@ -117,8 +117,8 @@ impl Backup {
             if self.is_rival(&object.timeline()) {
                 return fail(Check::LastCopy, format!("{object} of another cluster is deleted"));
             }
-            let Object::Snapshot(timeline, base) = object else { continue };
-            let mut newer = self.promises.taken_us.range((timeline, base)..).skip(1);
+            let Object::Snapshot(timeline, full_backup) = object else { continue };
+            let mut newer = self.promises.taken_us.range((timeline, full_backup)..).skip(1);
             if !newer.any(|(_, taken_us)| self.is_old(*taken_us, now_us)) {
                 return fail(
                     Check::LastCopy,

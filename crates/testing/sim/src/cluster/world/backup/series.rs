@@ -53,9 +53,9 @@ impl Series<'_> {
         if self.rng.random_bool(0.5) {
             let revision = self.saved[self.saved.len() - 1];
             let time_ms = self.now_ms;
-            let base = FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms };
+            let full_backup = FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms };
             let timeline = Timeline { start_ms: time_ms, cluster: CLUSTER };
-            source.timelines.entry(timeline).or_default().full_backups.insert(base, 0);
+            source.timelines.entry(timeline).or_default().full_backups.insert(full_backup, 0);
         }
         let record = self.record.filter(|_| self.rng.random_bool(0.5));
         let knows_last = record.is_some() && self.is_record_current;

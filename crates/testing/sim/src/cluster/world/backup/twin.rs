@@ -143,11 +143,11 @@ impl Twin {
                     };
                     Response::Entries((from.0..=to.0).map(entry).collect())
                 }
-                Work::FullBackup { timeline: history, .. } => {
-                    let base = FullBackup { index: last, term, revision, time_ms };
-                    bucket.put(Object::Snapshot(history, base).to_string(), "twin".into());
-                    bucket.put(Object::Info(history, base).to_string(), Bytes::new());
-                    Response::FullBackup(base)
+                Work::FullBackup { timeline, .. } => {
+                    let full_backup = FullBackup { index: last, term, revision, time_ms };
+                    bucket.put(Object::Snapshot(timeline, full_backup).to_string(), "twin".into());
+                    bucket.put(Object::Info(timeline, full_backup).to_string(), Bytes::new());
+                    Response::FullBackup(full_backup)
                 }
                 work => bucket.perform(work, now_ms * 1000, &mut |bucket, name, bytes| {
                     bucket.put(name, bytes);

@@ -33,23 +33,24 @@ const ATTEMPTS: usize = 5;
 /// The chunks that may wait to be compressed.
 const CHUNKS_MAX: usize = 64;
 
-/// Uploads the snapshot of a full backup in the timeline `history`, and reads it back.
+/// Uploads the snapshot of a full backup in `timeline`, and reads it back.
 pub(super) fn make(
     handle: &Handle,
     objects: &Objects,
-    history: Timeline,
+    timeline: Timeline,
     clock_ahead_ms: i64,
     about: Info,
 ) -> Result<Box<Snapshot>> {
-    let (view, mut base, mut hasher) = view(handle)?;
-    base.time_ms = base.time_ms.saturating_add_signed(clock_ahead_ms.saturating_neg());
+    let (view, mut full_backup, mut hasher) = view(handle)?;
+    full_backup.time_ms =
+        full_backup.time_ms.saturating_add_signed(clock_ahead_ms.saturating_neg());
     let image = Image::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
         Bucket::Key => hasher.add_row(key, value),
         _ => Ok(()),
     })?;
     let hash = hasher.finish();
     drop(hasher);
-    let name = Object::Snapshot(history, base);
+    let name = Object::Snapshot(timeline, full_backup);
     let writer = objects.write(name);
     let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
     let mut sum = digest::Context::new(&SHA256);
@@ -77,12 +78,12 @@ pub(super) fn make(
 
     let members = handle.shared().membership().members().map(member).collect();
     let info = Info {
-        index: base.index.0,
-        term: base.term.0,
-        revision: base.revision,
+        index: full_backup.index.0,
+        term: full_backup.term.0,
+        revision: full_backup.revision,
         compact_revision: hash.compact_revision,
         hash_kv: hash.hash,
-        time_ms: base.time_ms,
+        time_ms: full_backup.time_ms,
         bytes,
         sha256: go_text::hex::encode(sum.finish().as_ref()),
         members,
@@ -90,22 +91,22 @@ pub(super) fn make(
         ..about
     };
     read_back(objects, name, &info)?;
-    Ok(Box::new(Snapshot { timeline: history, full_backup: base, info }))
+    Ok(Box::new(Snapshot { timeline, full_backup, info }))
 }
 
 /// Makes a full backup valid by writing its [`Info`].
 pub(super) fn publish(objects: &Objects, snapshot: &Snapshot) -> Result<FullBackup> {
-    let Snapshot { timeline, full_backup: base, ref info } = *snapshot;
-    let name = Object::Info(timeline, base).to_string();
+    let Snapshot { timeline, full_backup, ref info } = *snapshot;
+    let name = Object::Info(timeline, full_backup).to_string();
     let written = objects.wait(objects.bucket.put(&name, info.write().into()))?;
     ensure!(written == Put::Created, "an object named {name} already exists");
     tracing::info!(
-        index = base.index.0,
-        revision = base.revision,
+        index = full_backup.index.0,
+        revision = full_backup.revision,
         bytes = info.bytes,
         "completed a full backup"
     );
-    Ok(base)
+    Ok(full_backup)
 }
 
 /// Writes the image to `target` on a second thread, because one cannot both read and compress at
@@ -132,11 +133,11 @@ fn write_in_parallel(
 }
 
 /// Downloads a stored snapshot and checks its SHA-256. This needs no decryption key.
-pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result<()> {
+pub(super) fn read_back(objects: &Objects, snapshot: Object, info: &Info) -> Result<()> {
     let mut read = Hashed::new(io::sink());
-    io::copy(&mut objects.read(image)?, &mut read)?;
+    io::copy(&mut objects.read(snapshot)?, &mut read)?;
     let sum = go_text::hex::encode(read.sum.finish().as_ref());
-    ensure!(sum == info.sha256, "{image}: the stored object does not match its checksum");
+    ensure!(sum == info.sha256, "{snapshot}: the stored object does not match its checksum");
     Ok(())
 }
 
