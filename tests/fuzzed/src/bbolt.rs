@@ -36,7 +36,7 @@ pub fn run(input: &[u8]) {
     if checked.is_ok() && faults == 0 {
         assert!(whole, "a file without faults is read to its end");
     }
-    for op in backend::image::import(&db) {
+    for op in backend::snapshot::import(&db) {
         if op.is_err() {
             break;
         }

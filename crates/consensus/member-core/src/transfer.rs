@@ -15,7 +15,7 @@ use api::{
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Snapshot, SnapshotMetadata},
 };
-use backend::{Backend, Op, ReadTx, image::Image, schema};
+use backend::{Backend, Op, ReadTx, schema, snapshot::DbSnapshot};
 use membership::Membership;
 use mutants::{Mutant, is_on};
 use raft_node::{PeerProgress, ReplicationState, Status};
@@ -45,8 +45,8 @@ impl<'b> Outgoing<'b> {
 
     /// Plans the database. `pause` is called between pieces of the work, with the bytes that were
     /// read.
-    pub fn image(&self, pause: &mut dyn FnMut(usize)) -> io::Result<Image<'_>> {
-        Image::plan_in_pieces(&*self.view, pause).map_err(io::Error::other)
+    pub fn database(&self, pause: &mut dyn FnMut(usize)) -> io::Result<DbSnapshot<'_>> {
+        DbSnapshot::plan_in_pieces(&*self.view, pause).map_err(io::Error::other)
     }
 
     /// Returns the read transaction, which keeps freed pages from being reused.

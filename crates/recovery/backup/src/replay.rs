@@ -20,7 +20,7 @@ use api::{
     ids::{RaftIndex, Term},
     raftpb::Entry,
 };
-use backend::{Backend, image};
+use backend::{Backend, snapshot};
 use mvcc::HashKv;
 
 pub use self::{error::ReplayError, state::Rules};
@@ -72,10 +72,10 @@ pub struct Change<'a> {
 /// error, and leaves the backend unchanged.
 pub fn fill<S: backend::bbolt::Source>(
     backend: &dyn Backend,
-    image: &backend::bbolt::Db<S>,
+    db: &backend::bbolt::Db<S>,
 ) -> Result<(), backend::Error> {
-    let v2 = image::import_v2(image)?.into_iter().flatten();
-    backend.replace(&mut image::import(image).chain(v2))
+    let v2 = snapshot::import_v2(db)?.into_iter().flatten();
+    backend.replace(&mut snapshot::import(db).chain(v2))
 }
 
 pub struct Replay {

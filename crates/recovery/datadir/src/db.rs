@@ -15,9 +15,9 @@ use backend::{
     Backend,
     engine::{LmdbBackend, LmdbOptions},
     home::{self, Content, DB_NAME, OUTDATED_NAME, STORE_NAME},
-    image::Image,
     mem::MemBackend,
     schema::read_consistent,
+    snapshot::DbSnapshot,
 };
 use vfs::{Fs, os::OsFs};
 
@@ -46,7 +46,7 @@ pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
     let _ = fs::remove_file(&path);
     let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
     let mut file = file.at("create", &path)?;
-    Image::plan(&*empty.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
+    DbSnapshot::plan(&*empty.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
     file.sync_all().at("sync", &path)?;
     drop(file);
     rename(&path, &snap.join(DB_NAME))

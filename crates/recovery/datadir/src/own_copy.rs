@@ -12,7 +12,7 @@ use api::ids::RaftIndex;
 use backend::{
     Backend,
     engine::{ADOPTED_NAME, DB_NAME, LmdbBackend, LmdbOptions, open_db, read_cluster_buckets},
-    image,
+    snapshot,
 };
 use repair::readers::{
     log::Log,
@@ -90,7 +90,7 @@ impl Held {
         self.dir.preflight(Repair::Rebuild { snapshot_bytes })?;
         let new: Arc<dyn Backend> = Arc::new(LmdbBackend::open(trial, LmdbOptions::default())?);
         if let Some(database) = &database {
-            new.replace(&mut image::import(database))?;
+            new.replace(&mut snapshot::import(database))?;
         }
         let log = Log::read(&OsFs, self.dir.wal())?;
         tail::commit(&new, &log, Until::Index(log.last.index))?;

@@ -11,8 +11,8 @@ use backend::{
     Backend,
     engine::{self, EXPORTED_NAME, open_db},
     home::{self, DB_NAME, STORE_NAME},
-    image,
     schema::read_consistent,
+    snapshot,
 };
 use repair::readers::{log::Log, unused::FIRST_TERM};
 use vfs::{Fs, os::OsFs};
@@ -30,7 +30,7 @@ impl DataDir {
     pub(crate) fn has_restored_database(&self) -> bool {
         let applied = || {
             let db = open_db(&self.snap().join(DB_NAME)).ok().filter(|db| db.mark().is_none())?;
-            read_consistent(&*image::cluster_buckets(&db).ok()?.read().ok()?).ok()?
+            read_consistent(&*snapshot::cluster_buckets(&db).ok()?.read().ok()?).ok()?
         };
         let applied =
             self.has_database().then(applied).flatten().filter(|(_, term)| *term <= FIRST_TERM);

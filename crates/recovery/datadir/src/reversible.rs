@@ -15,8 +15,8 @@ use backend::{
     Backend,
     bbolt::Mark,
     engine::{self, DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, STORE_NAME, open_db},
-    image,
     schema::read_consistent,
+    snapshot,
 };
 use serde::{Deserialize, Serialize};
 
@@ -86,7 +86,7 @@ impl DataDir {
         if db.is_unmodified() && !is_start {
             return Ok(false);
         }
-        let Some((theirs, _)) = read_consistent(&*image::cluster_buckets(&db)?.read()?)? else {
+        let Some((theirs, _)) = read_consistent(&*snapshot::cluster_buckets(&db)?.read()?)? else {
             return Ok(false);
         };
         let backend = match db.is_unmodified() {
@@ -121,7 +121,7 @@ impl DataDir {
     /// Returns whether the empty backend of a refused start hides a database that was written
     /// later.
     fn has_unused_backend(&self) -> Result<bool> {
-        let db = image::cluster_buckets(&open_db(&self.snap().join(DB_NAME))?)?;
+        let db = snapshot::cluster_buckets(&open_db(&self.snap().join(DB_NAME))?)?;
         if !self.has_backend() || read_consistent(&*db.read()?)?.is_none() {
             return Ok(false);
         }

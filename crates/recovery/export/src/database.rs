@@ -6,8 +6,8 @@ use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 use backend::{
     Backend, Bucket, Op, ReadTx, Visit,
     bbolt::{self, Checksum, Mark},
-    image::{CHUNK_BYTES, Image},
     mem::MemBackend,
+    snapshot::{CHUNK_BYTES, DbSnapshot},
 };
 use vfs::{Fs, OpenMode, os::WriteBehind};
 
@@ -71,7 +71,7 @@ fn write_file(
     let changed = Changed { view, buckets, copy: copy.read()? };
 
     let mut read = 0;
-    let image = Image::plan_observed(&changed, false, &mut |_, key, value| {
+    let snapshot = DbSnapshot::plan_observed(&changed, false, &mut |_, key, value| {
         read += key.len() + value.len();
         if mark.is_some() && read >= CHUNK_BYTES {
             read = 0;
@@ -79,19 +79,19 @@ fn write_file(
         }
         Ok(())
     })?;
-    progress(0, image.bytes()).map_err(failed("write", path))?;
+    progress(0, snapshot.bytes()).map_err(failed("write", path))?;
 
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
-    file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
+    file.preallocate(snapshot.bytes()).map_err(failed("allocate disk space for", path))?;
     let mut written = 0;
-    let mut behind = WriteBehind::paced(image.bytes());
+    let mut behind = WriteBehind::paced(snapshot.bytes());
     let mut checksum = Checksum::default();
-    image.write(&mut |chunk| {
+    snapshot.write(&mut |chunk| {
         checksum.add(&chunk);
         file.write_at(&chunk, written)?;
         written += chunk.len() as u64;
         file.write_behind(&mut behind, written)?;
-        progress(chunk.len() as u64, image.bytes())
+        progress(chunk.len() as u64, snapshot.bytes())
     })?;
 
     if let Some(mark) = mark {

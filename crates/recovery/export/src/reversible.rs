@@ -39,8 +39,8 @@ use backend::{
     Backend, ReadTx,
     bbolt::Mark,
     home::{self, Content, DB_NAME},
-    image::Image,
     schema::meta,
+    snapshot::DbSnapshot,
 };
 use member_core::{snapshots::Recording, transfer};
 use membership::Membership;
@@ -277,9 +277,9 @@ impl Mirror {
                 Some(Step::Renewed)
             }
             Err(error) => {
-                // `Image` is an error of the new file.
+                // `Bbolt` is an error of the new file.
                 self.is_unreadable |=
-                    matches!(&error, Error::Store(it) if !matches!(it, backend::Error::Image(_)));
+                    matches!(&error, Error::Store(it) if !matches!(it, backend::Error::Bbolt(_)));
                 self.retry_at_ms = facts.now_ms + self.status.limits.retry_ms;
                 Some(Step::Failed(error))
             }
@@ -314,7 +314,7 @@ impl Mirror {
         }
         let is_known = facts.is_corrupt || self.is_unreadable && facts.now_ms < self.retry_at_ms;
         if !is_known {
-            let read = backend.read().and_then(|view| Image::plan(&*view).map(drop));
+            let read = backend.read().and_then(|view| DbSnapshot::plan(&*view).map(drop));
             self.is_unreadable = read.is_err();
         }
         facts.is_corrupt || self.is_unreadable

@@ -77,7 +77,7 @@ impl Stopped {
         let Files { fs, snap_dir, wal_dir, .. } = files(self.disk.clone());
         let file = fs.read(&snap_dir.join(DB_NAME)).unwrap();
         let db = MemBackend::new();
-        backend::image::restore(&db, &backend::bbolt::Db::open(&file[..]).unwrap()).unwrap();
+        backend::snapshot::restore(&db, &backend::bbolt::Db::open(&file[..]).unwrap()).unwrap();
         let view = db.read().unwrap();
         assert_eq!(meta::read_storage_version(&*view).unwrap(), None);
         assert_eq!(meta::read_consistent(&*view).unwrap(), Some((RaftIndex(applied), Term(2))));

@@ -22,8 +22,8 @@ use api::{
 };
 use backend::{
     Bucket, Op,
-    image::key_value,
     schema::{self, key::RevisionKey, meta},
+    snapshot::key_value,
 };
 use backup::succession::Installation;
 use bytes::Bytes;

@@ -18,8 +18,8 @@ use backend::{
     bbolt::{self, Db},
     engine::{DB_NAME, DbFile, EXPORTED_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
     home,
-    image::{self, Stream},
     schema::revision,
+    snapshot::{self, Stream},
 };
 use backup::{buffers::Buffers, info::Info, names::Timeline, plan::Plan, succession::Survey};
 use bytes::Bytes;
@@ -94,7 +94,7 @@ pub(crate) fn write_snapshot(
     files: &NewFiles<'_>,
     start: impl FnOnce(i64) -> i64,
 ) -> Result<i64, Failure> {
-    if is_reversible(&image::cluster_buckets(db)?)? {
+    if is_reversible(&snapshot::cluster_buckets(db)?)? {
         let data = NewData::check(db, files.cluster, Some(start))?;
         data.write(files, None)?;
         return Ok(data.revision);
@@ -148,8 +148,8 @@ fn import(
     let streamed =
         fetch.full_backup(plan, |_, object, reader| match fill(&mut Stream::new(reader)) {
             Ok(digests) => Ok(Some(digests)),
-            Err(Error::Image(bbolt::Error::Io(error))) => Err(Fault::of_read(object, error)),
-            Err(Error::Image(_)) => Ok(None),
+            Err(Error::Bbolt(bbolt::Error::Io(error))) => Err(Fault::of_read(object, error)),
+            Err(Error::Bbolt(_)) => Ok(None),
             Err(error) => Err(Fault::Fatal(error.into())),
         })?;
     if let (info, Some(digests)) = streamed {
@@ -164,8 +164,8 @@ fn import(
 }
 
 fn rows_of(db: &Db<DbFile>) -> Result<impl Iterator<Item = Result<Op, Error>>, Error> {
-    let v2 = image::import_v2(db)?.into_iter().flatten();
-    Ok(image::import(db).chain(v2))
+    let v2 = snapshot::import_v2(db)?.into_iter().flatten();
+    Ok(snapshot::import(db).chain(v2))
 }
 
 /// Makes the backend in the directory `store` that of the new member, and closes it.
@@ -252,7 +252,7 @@ mod tests {
             (hash_all(&*view).unwrap(), view.count_revisions().unwrap())
         };
         let imported = MemBackend::new();
-        image::restore(&imported, &open_db(&usual.path().join(DB_NAME)).unwrap()).unwrap();
+        snapshot::restore(&imported, &open_db(&usual.path().join(DB_NAME)).unwrap()).unwrap();
         let store = LmdbBackend::open(direct.path(), LmdbOptions::default());
         assert_eq!(summary(&store.unwrap()), summary(&imported));
         convert_for_etcd(direct.path()).unwrap();

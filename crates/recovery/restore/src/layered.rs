@@ -12,7 +12,7 @@ use backend::bbolt::Db;
 use backend::{
     Backend, Bucket, Digest, Error, Op, ReadTx, Size, ValueOrDigest, Visit, VisitWithDigests,
     engine::{DbFile, LmdbBackend},
-    image,
+    snapshot,
 };
 use bytes::Bytes;
 use go_flags::exit::Failure;
@@ -40,8 +40,8 @@ impl Layered {
     ) -> Result<Result<Layered, Failure>, Error> {
         let snapshot = Db::open(snapshot)?;
         let mut ended = Ok(());
-        let v2 = image::import_v2(&snapshot)?.into_iter().flatten();
-        changes.replace(&mut image::import(&snapshot).chain(v2).map_while(|op| {
+        let v2 = snapshot::import_v2(&snapshot)?.into_iter().flatten();
+        changes.replace(&mut snapshot::import(&snapshot).chain(v2).map_while(|op| {
             ended = advance(op.as_ref().map_or(0, Op::bytes) as u64);
             ended.is_ok().then(|| op.map(without_value))
         }))?;
@@ -162,9 +162,9 @@ mod tests {
     use api::{ids::Revision, kv::KeyValue};
     use backend::{
         engine::{LmdbOptions, open_db},
-        image::Image,
         mem::MemBackend,
         schema::key::RevisionKey,
+        snapshot::DbSnapshot,
     };
     use prost::Message;
 
@@ -201,7 +201,7 @@ mod tests {
         let path = directory.path().join("db");
         let view = model.read().unwrap();
         let mut file = fs::File::create(&path).unwrap();
-        Image::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
+        DbSnapshot::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
         drop(view);
         let snapshot = || DbFile::open(&path).unwrap();
         let store = directory.path().join("store");
@@ -235,9 +235,9 @@ mod tests {
         let path = directory.path().join("db");
         let view = model.read().unwrap();
         let mut file = fs::File::create(&path).unwrap();
-        Image::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
+        DbSnapshot::plan(&*view).unwrap().write(&mut |chunk| file.write_all(&chunk)).unwrap();
         drop(view);
-        image::restore(&model, &open_db(&path).unwrap()).unwrap();
+        snapshot::restore(&model, &open_db(&path).unwrap()).unwrap();
         let snapshot = || DbFile::open(&path).unwrap();
         let store = directory.path().join("store");
         let store = || LmdbBackend::open(&store, LmdbOptions::default()).unwrap();

@@ -8,7 +8,7 @@ use backend::bbolt::{Db, Source};
 use backend::{
     Backend,
     engine::{BackendFile, DbFile},
-    image::Image,
+    snapshot::DbSnapshot,
 };
 use go_flags::exit::Failure;
 
@@ -90,7 +90,7 @@ pub fn explain_torn(path: &Path, error: backend::Error) -> Failure {
 pub fn of_backend(backend: &dyn Backend, dir: &Path) -> Result<Db<DbFile>, Failure> {
     let mut file =
         tempfile::tempfile_in(dir).map_err(|error| file_error("create a file in", dir, &error))?;
-    Image::plan(&*backend.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
+    DbSnapshot::plan(&*backend.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
     Ok(Db::open(DbFile::of(file, dir)?)?)
 }
 

@@ -113,7 +113,7 @@ impl State {
         });
         let backend: Arc<dyn Backend> = Arc::new(layered.inspect_err(|error| {
             fetch.note_corruption(match error {
-                backend::Error::Image(error) => !matches!(error, backend::bbolt::Error::Io(_)),
+                backend::Error::Bbolt(error) => !matches!(error, backend::bbolt::Error::Io(_)),
                 error => error.is_corruption(),
             });
         })??);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::common::Member;
 use api::ids::LeaseId;
-use backend::{Bucket, image::Image, mem::MemBackend};
+use backend::{Bucket, mem::MemBackend, snapshot::DbSnapshot};
 use mvcc::ReadError;
 
 /// Checks the hash, compact revision and current revision against the output of `etcdctl endpoint
@@ -178,10 +178,11 @@ fn a_read_transaction_is_hashed_while_its_snapshot_is_planned() {
         let mut hasher = member.store.hasher(30, compacted).unwrap();
         member.compact(31).unwrap();
         member.settle();
-        let planned = Image::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
-            Bucket::Key => hasher.add_row(key, value),
-            _ => Ok(()),
-        });
+        let planned =
+            DbSnapshot::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
+                Bucket::Key => hasher.add_row(key, value),
+                _ => Ok(()),
+            });
         assert!(planned.is_ok());
         assert_eq!(hasher.finish(), expected);
         assert!(member.store.hasher(30, compacted).is_none());

@@ -56,14 +56,14 @@ pub enum Error {
     Newer(String),
     /// A bbolt file could not be read or written.
     #[error("database file: {0}")]
-    Image(crate::bbolt::Error),
+    Bbolt(crate::bbolt::Error),
     #[error("storage engine: {0}")]
     Engine(String),
 }
 
 impl From<crate::bbolt::Error> for Error {
     fn from(error: crate::bbolt::Error) -> Error {
-        Error::Image(error)
+        Error::Bbolt(error)
     }
 }
 

@@ -20,11 +20,11 @@ pub mod engine;
 mod error;
 mod hash;
 pub mod home;
-pub mod image;
 pub mod mem;
 mod provenance;
 pub mod schema;
 pub mod scrub;
+pub mod snapshot;
 mod stored;
 mod window;
 

@@ -24,8 +24,8 @@ use backend::{
     Backend, Bucket, Op,
     bbolt::{Db, Source},
     engine::{LmdbBackend, LmdbOptions, Share, open_db},
-    image::Image,
     schema::meta,
+    snapshot::DbSnapshot,
 };
 use go_flags::{exit::Failure, flag::Flags};
 use prost::Message;
@@ -217,7 +217,7 @@ fn copy_database(config: &Backup, snap: &Path, state: &HardState) -> Result<(), 
         Database::Store(path) => {
             let whole = snap.join("db.tmp");
             let store = LmdbBackend::open(&path, LmdbOptions::default())?;
-            write_image(&store, &whole)?;
+            write_snapshot(&store, &whole)?;
             let db = open_db(&whole)?;
             without_members(&db, &target)?;
             drop(db);
@@ -227,12 +227,12 @@ fn copy_database(config: &Backup, snap: &Path, state: &HardState) -> Result<(), 
 }
 
 /// Writes a backend as a new bbolt file, which is not synced.
-fn write_image(store: &dyn Backend, path: &Path) -> Result<(), Failure> {
+fn write_snapshot(store: &dyn Backend, path: &Path) -> Result<(), Failure> {
     let view = store.read()?;
     let file = fs::File::create_new(path).map_err(|error| io("open", path, &error))?;
     let mut file = std::io::BufWriter::new(file);
-    let image = Image::plan(&*view)?;
-    image.write(&mut |chunk| std::io::Write::write_all(&mut file, &chunk))?;
+    let snapshot = DbSnapshot::plan(&*view)?;
+    snapshot.write(&mut |chunk| std::io::Write::write_all(&mut file, &chunk))?;
     std::io::Write::flush(&mut file).map_err(|error| io("write", path, &error))
 }
 

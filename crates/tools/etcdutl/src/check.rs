@@ -22,9 +22,9 @@ use api::{
 use backend::{
     Backend, Bucket, Op, ReadTx,
     engine::{self, DB_NAME, DbFile, LmdbBackend, LmdbOptions, STORE_NAME, Share},
-    image::key_value,
     schema::{self, revision},
     scrub::{self, Row},
+    snapshot::key_value,
 };
 use datadir::DataDir;
 use go_flags::exit::Failure;
@@ -177,7 +177,7 @@ fn compare_database(snap_dir: &Path, findings: &mut Findings) -> Result<(), back
     let store = LmdbBackend::open(&snap_dir.join(STORE_NAME), LmdbOptions::default())?;
     let view = store.read()?;
     let db = engine::open_db(&snap_dir.join(DB_NAME))?;
-    for op in backend::image::import(&db) {
+    for op in backend::snapshot::import(&db) {
         if let Op::Put { bucket: Bucket::Key, key, value } = op?
             && view.get(Bucket::Key, &key)?.is_some_and(|ours| ours[..] != value[..])
         {
@@ -307,7 +307,7 @@ fn check_snap(path: &Path) -> anyhow::Result<()> {
 fn check_snap_db(path: &Path) -> anyhow::Result<()> {
     backend::DbSum::verify(&OsFs, path)?;
     let db = engine::open_db(path)?;
-    Ok(backend::image::import(&db).try_for_each(|op| op.map(drop))?)
+    Ok(backend::snapshot::import(&db).try_for_each(|op| op.map(drop))?)
 }
 
 fn check_backend(

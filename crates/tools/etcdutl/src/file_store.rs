@@ -4,7 +4,7 @@
 use std::{borrow::Cow, collections::BTreeMap, ops::ControlFlow};
 
 use backend::bbolt::{Db, Source};
-use backend::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, image};
+use backend::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, snapshot};
 
 /// The maximum size of the meta bucket, which is held in memory.
 const META_BYTES_MAX: usize = 1 << 20;
@@ -76,7 +76,10 @@ impl<S: Source> ReadTx for View<'_, S> {
         cursor.seek(from)?;
         while let Some(entry) = cursor.next()? {
             let flow = if bucket == Bucket::Revision {
-                visit(entry.key, &image::revision_record(entry.key, &entry.value.to_vec().into())?)
+                visit(
+                    entry.key,
+                    &snapshot::revision_record(entry.key, &entry.value.to_vec().into())?,
+                )
             } else {
                 visit(entry.key, entry.value)
             };

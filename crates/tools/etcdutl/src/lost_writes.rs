@@ -12,7 +12,7 @@ use api::{
 use backend::{
     Backend, Bucket,
     engine::{LmdbBackend, LmdbOptions},
-    image::key_value,
+    snapshot::key_value,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;

@@ -70,7 +70,7 @@ pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
     let is_db = path.canonicalize().ok()? == dir.snap().join(DB_NAME).canonicalize().ok()?;
     let is_empty = || {
         let applied = read_cluster_buckets(path).and_then(|db| read_consistent(&*db.read()?));
-        matches!(applied, Ok(None) | Err(backend::Error::Image(bbolt::Error::Placeholder)))
+        matches!(applied, Ok(None) | Err(backend::Error::Bbolt(bbolt::Error::Placeholder)))
     };
     let is_beside = dir.store() != dir.snap() && dir.has_current_backend();
     (is_db && is_beside && (dir.is_reversible() || is_empty())).then(|| dir.store())

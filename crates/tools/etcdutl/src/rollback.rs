@@ -7,7 +7,7 @@ use api::ids::ClusterId;
 use backend::{
     Backend, ReadTx,
     engine::{self, DB_NAME, LmdbBackend, LmdbOptions, Share},
-    image::Image,
+    snapshot::DbSnapshot,
 };
 use datadir::{DataDir, Fence, Repair};
 use export::{EXPORTED_NAME, Files, Target};
@@ -118,7 +118,7 @@ fn from_file(
 fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<String, Failure> {
     let view = backend.read()?;
     let mut step = Some(Step::begin("Verifying the backend"));
-    let database_bytes = Image::plan(&*view)?.bytes();
+    let database_bytes = DbSnapshot::plan(&*view)?.bytes();
     dir.preflight(Repair::Export { database_bytes }).map_err(chain)?;
     let owner = wal::Wal::owner(&OsFs, dir.wal());
     let owner = owner.map_err(|error| explain(dir, error.into()))?;

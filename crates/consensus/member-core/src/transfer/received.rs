@@ -15,7 +15,7 @@ use api::{
     raftpb::{Message, MessageType},
 };
 use backend::bbolt::Db;
-use backend::{Backend, DbSum, Op, SUM_SUFFIX, image, schema::meta};
+use backend::{Backend, DbSum, Op, SUM_SUFFIX, schema::meta, snapshot};
 use mutants::{Mutant, is_on};
 use vfs::{File, Fs, OpenMode, os::WriteBehind};
 
@@ -202,7 +202,7 @@ pub fn install_at_start(
     rows: Vec<Op>,
 ) -> Result<(), backend::Error> {
     let rows = meta::put_consistent(index, term).into_iter().chain(rows);
-    backend.replace(&mut image::import(db).chain(rows.map(Ok)))
+    backend.replace(&mut snapshot::import(db).chain(rows.map(Ok)))
 }
 
 /// Retires the databases that the backend has reached. Each gets a temporary name and is passed to

@@ -6,8 +6,8 @@ use backend::{
     Backend,
     bbolt::{self, Db},
     home::DB_NAME,
-    image,
     schema::meta,
+    snapshot,
 };
 use member_core::transfer::received;
 use membership::Membership;
@@ -35,7 +35,7 @@ pub(super) fn examine(
     let Files { fs, snap_dir, .. } = files;
     let path = snap_dir.join(DB_NAME);
     let file = received::open_unverified(&**fs, &path).ok()?;
-    let buckets = image::cluster_buckets(&file).ok()?;
+    let buckets = snapshot::cluster_buckets(&file).ok()?;
     let view = buckets.read().ok()?;
     let (index, term) = meta::read_consistent(&*view).ok()?.unwrap_or_default();
 
@@ -70,7 +70,7 @@ pub(super) fn is_other_than(files: &Files, index: Option<RaftIndex>) -> bool {
     };
     let applied = || {
         let file = received::open_unverified(&*files.fs, &path).ok()?;
-        let buckets = image::cluster_buckets(&file).ok()?;
+        let buckets = snapshot::cluster_buckets(&file).ok()?;
         Some(meta::read_consistent(&*buckets.read().ok()?).ok()?.unwrap_or_default().0)
     };
     applied().map_or_else(|| is_incomplete() == Some(true), |applied| Some(applied) != index)

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::kv::KeyValue;
 use backend::{
     Backend, Bucket, CorruptRow, Op, ReadTx,
-    image::key_value,
     schema::{auth, key, meta, revision},
     scrub::{self, Row},
+    snapshot::key_value,
 };
 use bytes::Bytes;
 use prost::Message;

@@ -13,7 +13,7 @@ use ::backup::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
-use backend::{Bucket, ReadTx, image::Image, schema};
+use backend::{Bucket, ReadTx, schema, snapshot::DbSnapshot};
 use bytes::Bytes;
 use mvcc::Hasher;
 use object_storage::{
@@ -44,18 +44,19 @@ pub(super) fn make(
     let (view, mut full_backup, mut hasher) = view(handle)?;
     full_backup.time_ms =
         full_backup.time_ms.saturating_add_signed(clock_ahead_ms.saturating_neg());
-    let image = Image::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
-        Bucket::Key => hasher.add_row(key, value),
-        _ => Ok(()),
-    })?;
+    let snapshot =
+        DbSnapshot::plan_observed(&*view, true, &mut |bucket, key, value| match bucket {
+            Bucket::Key => hasher.add_row(key, value),
+            _ => Ok(()),
+        })?;
     let hash = hasher.finish();
     drop(hasher);
     let name = Object::Snapshot(timeline, full_backup);
     let writer = objects.write(name);
     let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
     let mut sum = digest::Context::new(&SHA256);
-    let mut pacer = Pacer::over(image.bytes());
-    write_in_parallel(&image, &mut sealer, |chunk| {
+    let mut pacer = Pacer::over(snapshot.bytes());
+    write_in_parallel(&snapshot, &mut sealer, |chunk| {
         pacer.pass(handle.progress().stopping(), chunk.len());
         if space::keeper::pins_too_much(&handle.store, &*view) {
             return Err(io::Error::other(
@@ -109,10 +110,10 @@ pub(super) fn publish(objects: &Objects, snapshot: &Snapshot) -> Result<FullBack
     Ok(full_backup)
 }
 
-/// Writes the image to `target` on a second thread, because one cannot both read and compress at
+/// Writes the snapshot to `target` on a second thread, because one cannot both read and compress at
 /// the speed of a disk. Each chunk must pass `check` first.
 fn write_in_parallel(
-    image: &Image<'_>,
+    snapshot: &DbSnapshot<'_>,
     target: &mut (impl Write + Send),
     mut check: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<()> {
@@ -121,7 +122,7 @@ fn write_in_parallel(
         let write = move || chunks.into_iter().try_for_each(|chunk| target.write_all(&chunk));
         let writer =
             thread::Builder::new().name("backup-seal".into()).spawn_scoped(scope, write)?;
-        let read = image.write(&mut |chunk| {
+        let read = snapshot.write(&mut |chunk| {
             check(&chunk)?;
             sender.send(chunk).map_err(|_| io::ErrorKind::BrokenPipe.into())
         });

@@ -93,7 +93,7 @@ fn send(handle: &StoreHandle, mut message: Message) -> io::Result<()> {
 
     let mut urgency = Urgency::new(handle, MemberId(message.to));
     let mut pacer = Pacer::at_least(PLAN_RATE_MIN, handle.status.progress.db_counted());
-    let image = outgoing.image(&mut |bytes| pacer.pass(urgency.hurries(), bytes))?;
+    let database = outgoing.database(&mut |bytes| pacer.pass(urgency.hurries(), bytes))?;
     message.snapshot = Some(outgoing.snapshot.clone());
 
     let Some(transport) = handle.status.network.transport() else {
@@ -101,10 +101,10 @@ fn send(handle: &StoreHandle, mut message: Message) -> io::Result<()> {
     };
     let (feed, chunks) = tokio::sync::mpsc::channel(CHUNKS_MAX);
     let body = SnapshotBody::new(tokio_stream::wrappers::ReceiverStream::new(chunks));
-    transport.send_snapshot(message, image.bytes(), body);
+    transport.send_snapshot(message, database.bytes(), body);
 
     // If the receiver disconnects, the feed fails, and the transport reports that to Raft.
-    let mut pacer = Pacer::over(image.bytes());
+    let mut pacer = Pacer::over(database.bytes());
     let mut send = |chunk: Bytes| {
         pacer.pass(urgency.hurries(), chunk.len());
         if space::keeper::pins_too_much(handle, outgoing.view()) {
@@ -113,7 +113,7 @@ fn send(handle: &StoreHandle, mut message: Message) -> io::Result<()> {
         feed.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
     };
 
-    if let Err(error) = image.write(&mut send) {
+    if let Err(error) = database.write(&mut send) {
         conditions::event!(WARN, Snapshot, %error, "aborted sending a database snapshot");
         // Otherwise the receiver could mistake the partial data for a complete snapshot.
         let _disconnected = feed.blocking_send(Err(io::Error::other(error.to_string())));

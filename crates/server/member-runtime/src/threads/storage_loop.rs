@@ -254,7 +254,8 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let db = received::open(&*handle.fs, &path).unwrap_or_else(|error| broken(&error));
     drop(comparing);
 
-    let imported = backend::image::import(&db).inspect(|_| handle.store.disks.store_pulse.beat());
+    let imported =
+        backend::snapshot::import(&db).inspect(|_| handle.store.disks.store_pulse.beat());
     let store = &handle.shared().store;
     // The window is discarded along with its scheduled flush, so later writes must schedule a new
     // one.

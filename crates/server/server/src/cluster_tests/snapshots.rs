@@ -1,7 +1,7 @@
 //! Tests of members that are too far behind for the Raft log, and need a snapshot.
 
 use api::{ids::RaftIndex, raftpb::HardState, walpb};
-use backend::{Backend, DbSum, engine::LmdbBackend, image::Image};
+use backend::{Backend, DbSum, engine::LmdbBackend, snapshot::DbSnapshot};
 
 use super::*;
 use member_runtime::{disk, peers::received_path};
@@ -123,7 +123,7 @@ async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
     let term = rig.handle(rig.leader().await).progress().term();
     let handle = rig.handle(leader).clone();
     disk::flush(&handle.store);
-    let (index, conf_state) = write_image(&handle, &rig.data_dir(follower).join("member/snap"));
+    let (index, conf_state) = write_db(&handle, &rig.data_dir(follower).join("member/snap"));
     assert!(index > behind);
     drop(handle);
     let settings = rig.settings(follower);
@@ -165,12 +165,12 @@ async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
 }
 
 /// Writes a snapshot of a member's backend to the path at which a follower would receive it.
-fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::raftpb::ConfState) {
+fn write_db(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::raftpb::ConfState) {
     let view = handle.store.backend.read().unwrap();
     let (index, _) = backend::schema::read_consistent(&*view).unwrap().unwrap();
     let mut file = Vec::new();
     let mut append = |chunk: bytes::Bytes| std::io::Write::write_all(&mut file, &chunk);
-    Image::plan(&*view).unwrap().write(&mut append).unwrap();
+    DbSnapshot::plan(&*view).unwrap().write(&mut append).unwrap();
     std::fs::write(received_path(snap_dir, index), file).unwrap();
     (index, handle.shared().membership().conf_state())
 }

@@ -13,9 +13,9 @@ use api::ids::{ClusterId, RaftIndex, Term};
 use backend::{
     Backend, Op, ReadTx,
     engine::{self, Adoption, LmdbOptions},
-    image::{self, Image},
     mem::MemBackend,
     schema::{self, meta},
+    snapshot::{self, DbSnapshot},
 };
 use member_runtime::{
     peers::{client::PeerClient, received_path},
@@ -88,11 +88,11 @@ impl Case {
     fn edit_db(&self, edit: impl FnOnce(&dyn ReadTx) -> Vec<Op>) {
         let backend = MemBackend::new();
         let mut file = Vec::new();
-        image::restore(&backend, &engine::open_db(&self.snap("db")).unwrap()).unwrap();
+        snapshot::restore(&backend, &engine::open_db(&self.snap("db")).unwrap()).unwrap();
         let ops = edit(&*backend.read().unwrap());
         backend.commit(&ops).unwrap();
         let mut append = |chunk: bytes::Bytes| std::io::Write::write_all(&mut file, &chunk);
-        Image::plan(&*backend.read().unwrap()).unwrap().write(&mut append).unwrap();
+        DbSnapshot::plan(&*backend.read().unwrap()).unwrap().write(&mut append).unwrap();
         fs::write(self.snap("db"), file).unwrap();
     }
 

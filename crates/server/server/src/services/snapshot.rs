@@ -16,7 +16,7 @@ use std::{
 
 use api::{error::Code, etcdserverpb::SnapshotResponse, ids::RaftIndex};
 use aws_lc_rs::digest;
-use backend::{image::Image, schema};
+use backend::{schema, snapshot::DbSnapshot};
 use bytes::Bytes;
 use config::GoDuration;
 use executor::{LargeResponse, priority};
@@ -127,7 +127,7 @@ fn send(
                 "successfully sent database snapshot to client"
             );
         }
-        Err(backend::Error::Image(backend::bbolt::Error::Io(_))) => {
+        Err(backend::Error::Bbolt(backend::bbolt::Error::Io(_))) => {
             let why = abort_reason.get().unwrap_or(&"the client disconnected");
             conditions::client_warning!(why, "aborted sending a database snapshot");
         }
@@ -177,8 +177,9 @@ fn send_view(
     let view = handle.backend.read()?;
     let version = schema::meta::read_storage_version(&*view)?.unwrap_or_default();
     let index = schema::read_consistent(&*view)?.map_or(RaftIndex(0), |(index, _)| index);
-    let image = if with_v2 { Image::plan_with_v2(&*view)? } else { Image::plan(&*view)? };
-    let total = image.bytes();
+    let snapshot =
+        if with_v2 { DbSnapshot::plan_with_v2(&*view)? } else { DbSnapshot::plan(&*view)? };
+    let total = snapshot.bytes();
     tracing::info!(
         "total-bytes" = total,
         "consistent-index" = index.0,
@@ -195,7 +196,7 @@ fn send_view(
     let mut hash = digest::Context::new(&digest::SHA256);
     let mut left = total;
     let mut warning = SlowWarning::new(total, Instant::now());
-    image.write(&mut |chunk| {
+    snapshot.write(&mut |chunk| {
         hash.update(&chunk);
         left -= chunk.len() as u64;
         post(left, chunk)?;
@@ -212,7 +213,7 @@ fn send_view(
         Ok(())
     })?;
 
-    assert_eq!(left, 0, "an image has the size that was planned");
+    assert_eq!(left, 0, "a snapshot has the size that was planned");
     post(0, Bytes::copy_from_slice(hash.finish().as_ref())).map_err(backend::bbolt::Error::from)?;
     Ok(total)
 }

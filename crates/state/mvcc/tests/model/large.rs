@@ -15,13 +15,13 @@ use api::{
 use backend::{
     Backend, Bucket, Defragmented, Op,
     engine::{LmdbBackend, LmdbOptions},
-    image::{self, Image},
     mem::MemBackend,
     schema::{
         key::RevisionKey,
         meta,
         revision::{self, Record},
     },
+    snapshot::{self, DbSnapshot},
 };
 use bytes::Bytes;
 use mvcc::{
@@ -228,14 +228,14 @@ impl Case {
         self.pair.member.flush();
         let Member { store, backend, window, applied, .. } = &self.pair.member;
         let mut file = Vec::new();
-        let written = Image::plan(&*backend.read().unwrap()).unwrap().write(&mut |chunk| {
+        let written = DbSnapshot::plan(&*backend.read().unwrap()).unwrap().write(&mut |chunk| {
             file.extend_from_slice(&chunk);
             Ok(())
         });
         written.unwrap();
         let db = backend::bbolt::Db::open(&file).unwrap();
         let replace = || {
-            store.replace(image::import(&db), |rows| backend.replace(rows))?;
+            store.replace(snapshot::import(&db), |rows| backend.replace(rows))?;
             Ok(((), store.revision()))
         };
         window.replace((RaftIndex(*applied), Term(1)), replace).unwrap();
@@ -284,7 +284,7 @@ impl Case {
         let tx = backend.read().unwrap();
         assert_eq!(tx.count_revisions().unwrap(), self.pair.model.kept_versions());
         let size = backend.size().unwrap();
-        let bbolt = Image::plan(&*tx).unwrap().bytes();
+        let bbolt = DbSnapshot::plan(&*tx).unwrap().bytes();
         assert!(size.counted() <= bbolt, "{size:?} exceeds bbolt's {bbolt}");
         drop(tx);
 

@@ -83,14 +83,14 @@ impl<S: Source> Db<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Backend, image::Image, mem::MemBackend};
+    use crate::{Backend, mem::MemBackend, snapshot::DbSnapshot};
 
     #[test]
     fn a_stored_mark_is_read_unless_it_is_corrupt_or_bbolt_has_committed() {
         let empty = MemBackend::new();
         let mut file = Vec::<u8>::new();
         let mut append = |chunk: bytes::Bytes| std::io::Write::write_all(&mut file, &chunk);
-        Image::plan(&*empty.read().unwrap()).unwrap().write(&mut append).unwrap();
+        DbSnapshot::plan(&*empty.read().unwrap()).unwrap().write(&mut append).unwrap();
         assert_eq!(Db::open(&file).unwrap().mark(), None);
 
         file[4608..4628].copy_from_slice(b"oxetcd:1\x01\x02\0\0\0\0\0\0\x67\xde\x01\x6f");

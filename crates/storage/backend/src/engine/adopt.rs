@@ -27,7 +27,7 @@ use vfs::{Fs, os::OsFs};
 use crate::{
     Backend, Error, Op,
     home::{self, DB_NAME, STORE_NAME},
-    image, schema,
+    schema, snapshot,
 };
 
 use super::{DbFile, LmdbBackend, LmdbOptions, Share, error::io, open_db};
@@ -107,7 +107,7 @@ impl Adoption {
         let bytes = DbFile::open(&self.source)?.len();
         let db = open_db(&self.source)?;
         let backend = LmdbBackend::open(&self.snap_dir.join(UNFINISHED_NAME), options)?;
-        let mut ops = WithProgress { ops: image::import(&db), done: 0, total: bytes, progress };
+        let mut ops = WithProgress { ops: snapshot::import(&db), done: 0, total: bytes, progress };
         backend.replace(&mut ops)?;
         let view = backend.read()?;
         schema::meta::check_storage_version(&*view)?;
@@ -226,7 +226,7 @@ fn sync(dir: &Path) -> Result<(), Error> {
 }
 
 struct WithProgress<'d, 'p> {
-    ops: image::Import<'d, DbFile>,
+    ops: snapshot::Import<'d, DbFile>,
     done: u64,
     total: u64,
     progress: &'p mut dyn FnMut(u64, u64),

@@ -16,8 +16,8 @@ use super::error::io as io_error;
 use crate::{
     Error,
     bbolt::{Db, Source},
-    image,
     mem::MemBackend,
+    snapshot,
 };
 
 /// The most that is read ahead of one page with its overflow pages.
@@ -127,7 +127,7 @@ pub fn open_db(path: &Path) -> Result<Db<DbFile>, Error> {
 }
 
 pub fn read_cluster_buckets(path: &Path) -> Result<MemBackend, Error> {
-    image::cluster_buckets(&open_db(path)?)
+    snapshot::cluster_buckets(&open_db(path)?)
 }
 
 #[cfg(test)]

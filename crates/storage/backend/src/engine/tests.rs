@@ -14,9 +14,9 @@ use bytes::Bytes;
 use super::*;
 use crate::{
     Backend, Bucket, Error, KEY_BYTES_MAX, Op, ReadTx, hash_all,
-    image::{Image, tests::to_vec},
     mem::MemBackend,
     schema::key::RevisionKey,
+    snapshot::{DbSnapshot, tests::to_vec},
 };
 
 pub(super) fn options() -> LmdbOptions {
@@ -341,7 +341,7 @@ fn the_db_of_a_later_release_is_not_adopted() {
             let backend = LmdbBackend::open(made.path(), options()).unwrap();
             let ops = vec![crate::schema::meta::put_storage_version(version)];
             backend.commit(&ops).unwrap();
-            to_vec(&Image::plan(&*backend.read().unwrap()).unwrap())
+            to_vec(&DbSnapshot::plan(&*backend.read().unwrap()).unwrap())
         };
         fs::write(snap.join(DB_NAME), &written).unwrap();
         let adopted = adopt(snap, options(), &mut |_, _| {});
@@ -362,7 +362,7 @@ fn a_broken_db_is_not_adopted() {
     let snap = dir.path();
     for broken in [&b""[..], &ETCD_3_5[..40_000], &[0; 10_000]] {
         fs::write(snap.join(DB_NAME), broken).unwrap();
-        assert!(matches!(adopt(snap, options(), &mut |_, _| {}), Err(Error::Image(_))));
+        assert!(matches!(adopt(snap, options(), &mut |_, _| {}), Err(Error::Bbolt(_))));
         assert!(!snap.join(STORE_NAME).exists());
         assert_eq!(fs::read(snap.join(DB_NAME)).unwrap(), broken);
     }

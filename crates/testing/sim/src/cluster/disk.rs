@@ -17,8 +17,8 @@ use api::ids::RaftIndex;
 use backend::{
     Backend, Bucket, CorruptRow, Defragmented, Error, Op, Provenance, ReadTx, Size,
     engine::{LmdbBackend, LmdbOptions},
-    image::Image,
     mem::MemBackend,
+    snapshot::DbSnapshot,
 };
 use bytes::Bytes;
 use member_core::transfer::received;
@@ -255,9 +255,9 @@ fn places_of_value(file: &[u8], key: &[u8], start: &[u8]) -> Vec<usize> {
 }
 
 /// Returns a snapshot of the backend in the form that a full backup has.
-pub(super) fn image_with_v2(view: &dyn ReadTx) -> Result<Bytes, Error> {
+pub(super) fn snapshot_with_v2(view: &dyn ReadTx) -> Result<Bytes, Error> {
     let mut file = Vec::new();
-    Image::plan_with_v2(view)?.write(&mut |chunk| {
+    DbSnapshot::plan_with_v2(view)?.write(&mut |chunk| {
         file.extend_from_slice(&chunk);
         Ok(())
     })?;

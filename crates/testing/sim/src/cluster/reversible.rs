@@ -8,7 +8,7 @@ use api::{
     range::KeyRange,
 };
 use apply::{Context, StateMachine};
-use backend::{Backend, ReadTx, engine::DB_NAME, image, mem::MemBackend, schema};
+use backend::{Backend, ReadTx, engine::DB_NAME, mem::MemBackend, schema, snapshot};
 use export::{
     Files,
     reversible::{Facts, Limits, Member, Mirror, Step},
@@ -72,7 +72,7 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
     let backend = Arc::new(MemBackend::new());
     let record = Wal::valid_snapshots(fs, &wal_dir())?.pop().unwrap_or_default();
     let load = |path: std::path::PathBuf| -> Checked<StateMachine> {
-        image::restore(&*backend, &received::open_unverified(fs, &path)?)?;
+        snapshot::restore(&*backend, &received::open_unverified(fs, &path)?)?;
         let config = apply::Config::new(identity.member, identity.cluster);
         Ok(StateMachine::open(backend.clone(), config)?.0)
     };

@@ -7,7 +7,7 @@ use api::{
     ids::{MemberId, RaftIndex},
     raftpb::Message,
 };
-use backend::{Op, image};
+use backend::{Op, snapshot};
 use bytes::Bytes;
 use member_core::{
     apply::At,
@@ -48,7 +48,7 @@ impl Environment {
                 chunks.push(chunk);
                 Ok(())
             };
-            outgoing.image(&mut |_| {})?.write(&mut add).map_err(io::Error::other)?;
+            outgoing.database(&mut |_| {})?.write(&mut add).map_err(io::Error::other)?;
             Ok(chunks)
         });
 
@@ -103,7 +103,7 @@ impl Workers {
         let db = received::open(&env.disk.fs, &received_path(&snap_dir(), at.0));
         let db = db.map_err(|error| failed(&error))?;
         let v2: Vec<Op> = transfer::v2_rows(data).map_err(|error| failed(&error))?;
-        let replaced = env.parts().install(at, image::import(&db), v2)?;
+        let replaced = env.parts().install(at, snapshot::import(&db), v2)?;
         drop(db);
 
         env.waiters.opened(&env.shared.store);

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use backend::{Backend, Bucket, Defragmented, Op, Size, image::Image, schema::meta};
+use backend::{Backend, Bucket, Defragmented, Op, Size, schema::meta, snapshot::DbSnapshot};
 use member_core::commits::Urgency;
 use mutants::{Mutant, is_on};
 use mvcc::Store;
@@ -170,7 +170,7 @@ impl Live {
                 ControlFlow::Continue(())
             })?;
         }
-        let file = Image::plan_with_v2(&*view)?.bytes();
+        let file = DbSnapshot::plan_with_v2(&*view)?.bytes();
 
         ran(Check::Quota);
         let counted = size.counted();

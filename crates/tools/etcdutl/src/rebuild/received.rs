@@ -12,7 +12,7 @@ use api::{
     raftpb::{HardState, Snapshot, SnapshotMetadata},
     release::Capability,
 };
-use backend::{Backend, Bucket, DbSum, engine::Share, image, mem::MemBackend, schema::meta};
+use backend::{Backend, Bucket, DbSum, engine::Share, mem::MemBackend, schema::meta, snapshot};
 use go_flags::progress::Step;
 use membership::Membership;
 use vfs::os::OsFs;
@@ -46,13 +46,13 @@ impl Received {
         let db = open::open_db(path, Share::Readers, None).map_err(|why| anyhow!("{why}"))?;
         let small = MemBackend::new();
         let kept = [Bucket::Meta, Bucket::Members, Bucket::MembersRemoved, Bucket::Cluster];
-        for op in image::import(&db) {
+        for op in snapshot::import(&db) {
             let op = op?;
             if kept.contains(&op.bucket()) {
                 small.commit(&[op])?;
             }
         }
-        let v2 = image::import_v2(&db)?;
+        let v2 = snapshot::import_v2(&db)?;
         let has_v2 = v2.is_some();
         for op in v2.into_iter().flatten() {
             small.commit(&[op?])?;

@@ -93,7 +93,7 @@ fn a_restored_database_has_the_content_of_one_that_etcd_restored() {
 
 #[test]
 fn a_bump_starts_from_the_current_revision_even_if_no_row_has_it() {
-    use backend::{image::Image, schema::meta};
+    use backend::{schema::meta, snapshot::DbSnapshot};
     for (mark, current) in [(None, 1), (Some(1_000_000_002), 1_000_000_002)] {
         let store = backend::mem::MemBackend::new();
         store.commit(&Vec::from_iter(mark.map(meta::put_scheduled_compact))).unwrap();
@@ -103,7 +103,7 @@ fn a_bump_starts_from_the_current_revision_even_if_no_row_has_it() {
             file.extend_from_slice(&chunk);
             Ok(())
         };
-        Image::plan(&*view).unwrap().write(&mut append).unwrap();
+        DbSnapshot::plan(&*view).unwrap().write(&mut append).unwrap();
         let dir = given(&file);
         let unchecked = Restore { skip_hash_check: true, ..config(dir.path()) };
         restore(&Restore { bump_revision: 1000, mark_compacted: true, ..unchecked }).unwrap();
@@ -445,7 +445,7 @@ fn only_the_alarms_of_the_new_members_are_restored() {
     creation.write(&config, &source, None).unwrap();
     creation.finish(0).unwrap();
     let db = engine::open_db(&config.data_dir.join("member/snap/db")).unwrap();
-    backend::image::restore(source, &db).unwrap();
+    backend::snapshot::restore(source, &db).unwrap();
     assert_eq!(alarm::all(&*source.read().unwrap()).unwrap(), [own]);
 }
 

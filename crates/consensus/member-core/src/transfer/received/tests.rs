@@ -1,7 +1,7 @@
 //! Tests of the removal of received databases, and of failed or interrupted transfers.
 
 use api::ids::Term;
-use backend::{image::Image, mem::MemBackend};
+use backend::{mem::MemBackend, snapshot::DbSnapshot};
 use vfs::{
     fault::{Fault, FaultFs, Operation},
     mem::MemFs,
@@ -31,7 +31,7 @@ fn receive(fs: &Arc<dyn Fs>, stored: u64) -> io::Result<()> {
     backend.commit(&meta::put_consistent(RaftIndex(stored), Term(1))).unwrap();
     let mut receiver = Receiver::create(fs, root(), RaftIndex(7))?;
     let view = backend.read().unwrap();
-    Image::plan(&*view).unwrap().write(&mut |chunk| receiver.write(&chunk)).unwrap();
+    DbSnapshot::plan(&*view).unwrap().write(&mut |chunk| receiver.write(&chunk)).unwrap();
     receiver.finish()
 }
 

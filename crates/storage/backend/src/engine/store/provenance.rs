@@ -41,8 +41,8 @@ mod tests {
         Backend, Defragmented, Fingerprint, Window,
         engine::{LmdbBackend, tests::options},
         hash_all,
-        image::{Image, tests::to_vec},
         schema::meta,
+        snapshot::{DbSnapshot, tests::to_vec},
     };
 
     const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -110,7 +110,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let backend = applied(&dir, &window);
             let tx = backend.read().unwrap();
-            let snapshot = to_vec(&Image::plan_with_v2(&*tx).unwrap());
+            let snapshot = to_vec(&DbSnapshot::plan_with_v2(&*tx).unwrap());
             let shown = (hash_all(&*tx).unwrap(), snapshot, backend.size().unwrap().logical);
             (tx.stored_provenance().is_some(), shown)
         });

@@ -30,7 +30,7 @@ use crate::{
         lz4,
         seal::{Encoding, PLAIN_KEYS, Seals, UnsealedUpTo},
     },
-    image,
+    snapshot,
 };
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -220,7 +220,7 @@ impl ReadTx for &BackendFile {
             let value = self.value(Bucket::Key, key, row)?;
             Ok(match bucket {
                 Bucket::Key => visit(key, &value),
-                _ => visit(key, &image::revision_record(key, &Bytes::from(value.into_owned()))?),
+                _ => visit(key, &snapshot::revision_record(key, &Bytes::from(value.into_owned()))?),
             })
         })
     }

@@ -71,7 +71,7 @@ fn a_row_that_vanishes_from_any_leaf_fails_snapshots_scrubs_and_defragmentations
         let read = match &name[..] {
             "revision'" => tx.scan_revisions(Bucket::Revision, 0, visit),
             "checkpoint'" => tx.scan(Bucket::Checkpoint, b"", visit),
-            _ => Image::plan_with_v2(&*tx).map(drop),
+            _ => DbSnapshot::plan_with_v2(&*tx).map(drop),
         };
         assert!(read.is_err_and(|it| it.is_corruption()), "{case}");
         file.write_all_at(&intact[at..][..PAGE], at as u64).unwrap();

@@ -15,9 +15,9 @@ use crate::{
     Backend, Bucket, Defragmented, Op, ReadTx, Size, Window,
     engine::{LmdbBackend, LmdbOptions, check_pages},
     hash_all,
-    image::{self, Image},
     mem::MemBackend,
     schema::meta,
+    snapshot::{self, DbSnapshot},
 };
 
 const CASES: u64 = 8;
@@ -193,7 +193,7 @@ impl Case {
         assert_eq!(size.logical, logical);
         // etcd has nothing like the rows of a checkpoint, which only in this test can be most of
         // the backend.
-        let file = Image::plan_with_v2(&*self.memory.read().unwrap()).unwrap().bytes();
+        let file = DbSnapshot::plan_with_v2(&*self.memory.read().unwrap()).unwrap().bytes();
         let own = bytes_of(&self.committed, |it| it == Bucket::Checkpoint);
         self.bbolt_bytes = self.bbolt_bytes.max(file + own);
         assert!(
@@ -243,7 +243,9 @@ impl Case {
     }
 
     fn save_snapshot(&mut self) {
-        let file = image::tests::to_vec(&Image::plan_with_v2(&*self.lmdb.read().unwrap()).unwrap());
+        let file = snapshot::tests::to_vec(
+            &DbSnapshot::plan_with_v2(&*self.lmdb.read().unwrap()).unwrap(),
+        );
         crate::bbolt::Db::open(&file).unwrap().check(&mut |fault| panic!("{fault:?}")).unwrap();
         let mut rows = self.committed.clone();
         rows[Bucket::Checkpoint as usize].clear();
@@ -253,7 +255,7 @@ impl Case {
     fn install(&mut self, file: &[u8], rows: Rows) {
         let db = crate::bbolt::Db::open(file).unwrap();
         for (backend, window) in self.sides() {
-            let mut ops = image::import(&db).chain(image::import_v2(&db).unwrap().unwrap());
+            let mut ops = snapshot::import(&db).chain(snapshot::import_v2(&db).unwrap().unwrap());
             let replace = || backend.replace(&mut ops).map(|()| ((), 0));
             window.replace((RaftIndex(self.index), Term(1)), replace).unwrap();
         }

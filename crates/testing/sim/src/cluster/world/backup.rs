@@ -44,7 +44,7 @@ use crate::{
     cluster::{
         CLUSTER,
         bucket::{Bucket, Denied, FaultRates, LATE_US},
-        disk::image_with_v2,
+        disk::snapshot_with_v2,
         member::{Live, view, wal_dir},
     },
     verdict::Failure,
@@ -269,7 +269,7 @@ impl World {
                         made = Some(live.full_backup(time_ms, now_ms)?);
                         Ok(())
                     })?;
-                    let Some((full_backup, image)) = made else { return Ok(()) };
+                    let Some((full_backup, bytes)) = made else { return Ok(()) };
                     if let Some(backup) = &mut self.backup {
                         backup.promises.taken_us.insert((timeline, full_backup), self.now_us);
                     }
@@ -277,7 +277,7 @@ impl World {
                         member,
                         life,
                         number,
-                        BucketRequest::FullBackup(timeline, full_backup, image),
+                        BucketRequest::FullBackup(timeline, full_backup, bytes),
                     );
                 }
                 Work::Propose => {
@@ -377,6 +377,6 @@ impl Live {
         let at = schema::read_consistent(&*view).expect("written by this member");
         let (index, term) = at.unwrap_or_default();
         let revision = self.workers.env.shared.store.revision();
-        Ok((FullBackup { index, term, revision, time_ms }, image_with_v2(&*view)?))
+        Ok((FullBackup { index, term, revision, time_ms }, snapshot_with_v2(&*view)?))
     }
 }

@@ -37,7 +37,7 @@ use crate::{
     allowance::Allowance,
     cluster::{
         CLUSTER,
-        disk::{Disk, Store, image_with_v2},
+        disk::{Disk, Store, snapshot_with_v2},
         member::{Identity, Live, snap_dir, view, wal_dir},
         tuning::Tuning,
     },
@@ -235,9 +235,9 @@ pub(super) fn refound_copy<'a>(
     tuning: &Tuning,
 ) -> Result<(Log<'a>, Disk), Failure> {
     let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
-    let image = image_with_v2(&*view(&*old.store.open()?)).map_err(failed)?;
+    let snapshot = snapshot_with_v2(&*view(&*old.store.open()?)).map_err(failed)?;
     let copy = MemBackend::new();
-    ::backup::replay::fill(&copy, &backend::bbolt::Db::open(&image[..]).map_err(failed)?)
+    ::backup::replay::fill(&copy, &backend::bbolt::Db::open(&snapshot[..]).map_err(failed)?)
         .map_err(failed)?;
     let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::in_memory() };
     disk.fs.create_dir_all(&snap_dir()).map_err(failed)?;

@@ -1,6 +1,6 @@
 //! Tests which restores of several members agree on their cluster ID.
 
-use backend::{image, mem::MemBackend, schema};
+use backend::{mem::MemBackend, schema, snapshot};
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn cluster_id(
 
 fn backend_of(file: &[u8]) -> MemBackend {
     let backend = MemBackend::new();
-    image::restore(&backend, &backend::bbolt::Db::open(file).unwrap()).unwrap();
+    snapshot::restore(&backend, &backend::bbolt::Db::open(file).unwrap()).unwrap();
     backend
 }
 

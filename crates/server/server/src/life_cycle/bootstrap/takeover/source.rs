@@ -38,7 +38,7 @@ pub(super) struct Stored {
 impl Stored {
     pub(super) fn read(db: &Path) -> Result<Stored> {
         let db = engine::open_db(db)?;
-        let buckets = backend::image::cluster_buckets(&db)?;
+        let buckets = backend::snapshot::cluster_buckets(&db)?;
         let view = buckets.read()?;
         meta::check_storage_version(&*view)?;
         let members = Membership::load(&*view, ClusterId::default(), 1)?;

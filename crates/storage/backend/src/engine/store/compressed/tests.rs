@@ -12,8 +12,8 @@ use crate::{
         tests::revision as key,
     },
     hash_all,
-    image::{Image, tests::to_vec},
     mem::MemBackend,
+    snapshot::{DbSnapshot, tests::to_vec},
 };
 
 fn open(dir: &Path, compress: bool) -> LmdbBackend {
@@ -43,9 +43,9 @@ fn format(backend: &LmdbBackend) -> u8 {
     file.state.get(&file.env.read_txn().unwrap(), FORMAT_KEY).unwrap().unwrap()[0]
 }
 
-fn hash_and_image(backend: &dyn Backend) -> (u32, Vec<u8>) {
+fn hash_and_snapshot(backend: &dyn Backend) -> (u32, Vec<u8>) {
     let view = backend.read().unwrap();
-    (hash_all(&*view).unwrap(), to_vec(&Image::plan(&*view).unwrap()))
+    (hash_all(&*view).unwrap(), to_vec(&DbSnapshot::plan(&*view).unwrap()))
 }
 
 #[test]
@@ -57,14 +57,14 @@ fn compression_does_not_change_hashes_snapshots_or_the_logical_size() {
     let mut counts = Vec::new();
     for compress in [true, true, false, true] {
         let store = open(dir.path(), compress);
-        assert!(hash_and_image(&store) == hash_and_image(&memory));
+        assert!(hash_and_snapshot(&store) == hash_and_snapshot(&memory));
         kinds.rotate_left(4);
         let ops: Vec<_> = (1..).zip(&kinds).map(|(main, kind)| put(main, kind.0, kind.1)).collect();
         store.commit(&ops).and_then(|()| memory.commit(&ops)).unwrap();
         counts.push(store.size().unwrap().logical);
         while store.defragment(50_000).unwrap() != Defragmented::Done {}
         counts.push(store.size().unwrap().logical);
-        assert!(hash_and_image(&store) == hash_and_image(&memory));
+        assert!(hash_and_snapshot(&store) == hash_and_snapshot(&memory));
         store.replace(&mut ops.into_iter().map(Ok)).unwrap();
         counts.push(store.size().unwrap().logical);
     }

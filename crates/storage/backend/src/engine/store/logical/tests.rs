@@ -13,12 +13,12 @@ use super::{KEYS, Totals};
 use crate::{
     Backend, Bucket, Defragmented, Op, Size,
     engine::{LmdbBackend, LmdbOptions},
-    image::Image,
     schema::{
         key::{self, RevisionKey},
         meta,
         revision::{self, Record},
     },
+    snapshot::DbSnapshot,
 };
 
 const WRONG: Totals = Totals { size: 77, sum: None };
@@ -92,8 +92,8 @@ fn the_quota_counts_no_more_than_a_packed_bbolt_file() {
             let dir = tempfile::tempdir().unwrap();
             let (backend, _) = filled(dir.path(), shape, percent);
             let size = backend.size().unwrap();
-            let image = Image::plan(&*backend.read().unwrap()).unwrap().bytes();
-            assert!(size.counted() <= image, "{shape:?}: {size:?}, {image}");
+            let snapshot = DbSnapshot::plan(&*backend.read().unwrap()).unwrap().bytes();
+            assert!(size.counted() <= snapshot, "{shape:?}: {size:?}, {snapshot}");
             assert!(size.counted() * 100 <= size.logical * 105, "{shape:?}: {size:?}");
             size.logical
         });

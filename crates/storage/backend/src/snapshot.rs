@@ -36,31 +36,31 @@ const FORGET_BYTES: usize = 64 << 20;
 pub type Observe<'a> = dyn FnMut(Bucket, &[u8], &[u8]) -> Result<(), Error> + 'a;
 
 /// The contents of a read transaction as a bbolt file (etcd's `member/snap/db`).
-pub struct Image<'t> {
+pub struct DbSnapshot<'t> {
     tx: &'t dyn ReadTx,
     with_v2: bool,
     plan: Plan,
 }
 
-impl<'t> Image<'t> {
+impl<'t> DbSnapshot<'t> {
     /// Computes the file's layout from the keys and the lengths of the values.
-    pub fn plan(tx: &'t dyn ReadTx) -> Result<Image<'t>, Error> {
-        Image::plan_in_pieces(tx, &mut |_| {})
+    pub fn plan(tx: &'t dyn ReadTx) -> Result<DbSnapshot<'t>, Error> {
+        DbSnapshot::plan_in_pieces(tx, &mut |_| {})
     }
 
-    /// Works like [`Image::plan`], but includes [`Bucket::V2`].
-    pub fn plan_with_v2(tx: &'t dyn ReadTx) -> Result<Image<'t>, Error> {
-        Image::plan_observed(tx, true, &mut |_, _, _| Ok(()))
+    /// Works like [`DbSnapshot::plan`], but includes [`Bucket::V2`].
+    pub fn plan_with_v2(tx: &'t dyn ReadTx) -> Result<DbSnapshot<'t>, Error> {
+        DbSnapshot::plan_observed(tx, true, &mut |_, _, _| Ok(()))
     }
 
-    /// Works like [`Image::plan`], but periodically calls `pause` with the bytes read since the
-    /// last call.
+    /// Works like [`DbSnapshot::plan`], but periodically calls `pause` with the bytes read since
+    /// the last call.
     pub fn plan_in_pieces(
         tx: &'t dyn ReadTx,
         pause: &mut dyn FnMut(usize),
-    ) -> Result<Image<'t>, Error> {
+    ) -> Result<DbSnapshot<'t>, Error> {
         let mut piece = 0;
-        Image::plan_observed(tx, false, &mut |_, key, value| {
+        DbSnapshot::plan_observed(tx, false, &mut |_, key, value| {
             piece += key.len() + value.len();
             if piece >= PIECE_BYTES {
                 pause(std::mem::take(&mut piece));
@@ -74,10 +74,10 @@ impl<'t> Image<'t> {
         tx: &'t dyn ReadTx,
         with_v2: bool,
         observe: &mut Observe<'_>,
-    ) -> Result<Image<'t>, Error> {
+    ) -> Result<DbSnapshot<'t>, Error> {
         let mut writer = Writer::measure();
         feed(&mut writer, tx, with_v2, observe)?;
-        Ok(Image { tx, with_v2, plan: writer.finish()? })
+        Ok(DbSnapshot { tx, with_v2, plan: writer.finish()? })
     }
 
     /// The exact size of the file.
@@ -86,7 +86,7 @@ impl<'t> Image<'t> {
     }
 
     /// Passes the file to `sink` in chunks of [`CHUNK_BYTES`]. An error from the sink is returned
-    /// as [`Error::Image`].
+    /// as [`Error::Bbolt`].
     pub fn write(&self, sink: &mut dyn FnMut(Bytes) -> io::Result<()>) -> Result<(), Error> {
         let mut chunks = Chunks { open: BytesMut::new(), sink };
         let mut pieces = |piece: &[u8]| chunks.add(piece);

@@ -38,10 +38,10 @@ fn store(entries: i64) -> MemBackend {
 }
 
 /// Writes a snapshot to memory, and checks its size and that of its chunks.
-pub(crate) fn to_vec(image: &Image<'_>) -> Vec<u8> {
+pub(crate) fn to_vec(snapshot: &DbSnapshot<'_>) -> Vec<u8> {
     let mut file = Vec::new();
     let mut last = CHUNK_BYTES;
-    image
+    snapshot
         .write(&mut |chunk| {
             assert_eq!(last, CHUNK_BYTES, "only the last chunk is shorter");
             last = chunk.len();
@@ -49,7 +49,7 @@ pub(crate) fn to_vec(image: &Image<'_>) -> Vec<u8> {
             Ok(())
         })
         .unwrap();
-    assert_eq!(file.len() as u64, image.bytes());
+    assert_eq!(file.len() as u64, snapshot.bytes());
     file
 }
 
@@ -58,10 +58,10 @@ fn all(backend: &dyn Backend) -> Vec<Op> {
 }
 
 #[test]
-fn an_image_restores_every_bucket() {
+fn a_snapshot_restores_every_bucket() {
     for entries in [0, 3, 2000] {
         let written = store(entries);
-        let file = to_vec(&Image::plan(&*written.read().unwrap()).unwrap());
+        let file = to_vec(&DbSnapshot::plan(&*written.read().unwrap()).unwrap());
         let db = crate::bbolt::Db::open(file).unwrap();
         db.check(&mut |fault| panic!("{fault}")).unwrap();
         let read = MemBackend::new();
@@ -78,13 +78,13 @@ fn an_image_restores_every_bucket() {
 fn an_error_from_the_sink_stops_writing() {
     let backend = store(2000);
     let view = backend.read().unwrap();
-    let image = Image::plan(&*view).unwrap();
+    let snapshot = DbSnapshot::plan(&*view).unwrap();
     let mut chunks = 0;
-    let result = image.write(&mut |_| {
+    let result = snapshot.write(&mut |_| {
         chunks += 1;
         Err(io::ErrorKind::BrokenPipe.into())
     });
-    assert!(matches!(result, Err(Error::Image(crate::bbolt::Error::Io(_)))));
+    assert!(matches!(result, Err(Error::Bbolt(crate::bbolt::Error::Io(_)))));
     assert_eq!(chunks, 1);
 }
 
@@ -123,9 +123,9 @@ fn the_v2_bucket_is_included_only_on_request() {
     let v2 = Op::Put { bucket: Bucket::V2, key: "s".into(), value: "state".into() };
     backend.commit(std::slice::from_ref(&v2)).unwrap();
     let view = backend.read().unwrap();
-    let file = |image: Image<'_>| crate::bbolt::Db::open(to_vec(&image)).unwrap();
-    let plain = file(Image::plan(&*view).unwrap());
-    let whole = file(Image::plan_with_v2(&*view).unwrap());
+    let file = |snapshot: DbSnapshot<'_>| crate::bbolt::Db::open(to_vec(&snapshot)).unwrap();
+    let plain = file(DbSnapshot::plan(&*view).unwrap());
+    let whole = file(DbSnapshot::plan_with_v2(&*view).unwrap());
     assert!(import_v2(&plain).unwrap().is_none());
     let ops: Vec<Op> = import_v2(&whole).unwrap().unwrap().collect::<Result<_, _>>().unwrap();
     assert_eq!(ops, [v2]);

@@ -200,9 +200,9 @@ mod tests {
     use super::*;
     use crate::{
         Backend, hash_all,
-        image::{self, Image, tests::to_vec},
         mem::MemBackend,
         schema::key::RevisionKey,
+        snapshot::{self, DbSnapshot, tests::to_vec},
     };
 
     fn rows(bucket: Bucket, count: i64, value_bytes: usize) -> impl Iterator<Item = Op> {
@@ -217,7 +217,7 @@ mod tests {
     fn file(ops: impl Iterator<Item = Op>) -> Vec<u8> {
         let backend = MemBackend::new();
         backend.commit(&Vec::from_iter(ops)).unwrap();
-        to_vec(&Image::plan_with_v2(&*backend.read().unwrap()).unwrap())
+        to_vec(&DbSnapshot::plan_with_v2(&*backend.read().unwrap()).unwrap())
     }
 
     /// Returns a hash, and the number of rows that only our backend has.
@@ -239,7 +239,7 @@ mod tests {
             let others = [Bucket::AuthUsers, Bucket::Lease, Bucket::V2].into_iter().flat_map(other);
             let file = file(rows(Bucket::Key, count, value_bytes).chain(others));
             let db = Db::open(&file[..]).unwrap();
-            let mut usual = image::import(&db).chain(image::import_v2(&db).unwrap().unwrap());
+            let mut usual = snapshot::import(&db).chain(snapshot::import_v2(&db).unwrap().unwrap());
             let streamed = imported(&mut Stream::new(&file[..])).unwrap();
             assert_eq!(streamed, imported(&mut usual).unwrap(), "{count}");
         }
@@ -253,7 +253,7 @@ mod tests {
         files.push(file(rows(Bucket::Key, 100, 100))[..3 * PAGE_BYTES].to_vec());
         for file in files {
             let result = imported(&mut Stream::new(&file[..]));
-            assert!(matches!(result, Err(Error::Image(bbolt::Error::Layout))), "{result:?}");
+            assert!(matches!(result, Err(Error::Bbolt(bbolt::Error::Layout))), "{result:?}");
         }
     }
 }
