@@ -25,7 +25,6 @@ pub mod progress;
 pub mod prompt;
 mod read;
 pub mod secret;
-pub mod unicode;
 pub mod usage;
 
 use std::process::ExitCode;

@@ -32,11 +32,11 @@ pub fn line(input: &mut dyn Read) -> io::Result<String> {
     while input.read(&mut byte)? != 0 && byte[0] != b'\n' {
         line.push(byte[0]);
     }
-    // UTF-16 without a byte order mark is valid UTF-8 with NUL characters.
-    let text = std::str::from_utf8(&line).ok().filter(|text| !text.contains('\0'));
+    // A line of UTF-16 does not end at the byte of a newline, so it would be misread.
+    let text = go_text::encoding::decode(&line).ok().filter(|_| str::from_utf8(&line).is_ok());
     let why = "the password is not in UTF-8: save its file as UTF-8, or set the terminal to UTF-8";
     let text = text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))?;
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches('\r').to_owned())
+    Ok(text.trim_end_matches('\r').to_owned())
 }
 
 /// Disables the terminal's echo until it is dropped.

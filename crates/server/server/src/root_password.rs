@@ -188,8 +188,7 @@ async fn send(proposer: &Proposer, request: InternalRaftRequest) -> Result<()> {
 /// Returns the only line of a file that is not blank. Blanks around it are dropped, as they are at
 /// the password prompt of `etcdctl`. The error never quotes the file.
 ///
-/// The file is in UTF-8 or UTF-16. A byte order mark is ignored, and any other invisible character
-/// is an error.
+/// A byte order mark is ignored, and any other invisible character is an error.
 fn parse(contents: &[u8]) -> Result<String, String> {
     let wrong_length = || format!("the password must have 1 to {} bytes", password::BYTES_MAX);
     if contents.len() > FILE_BYTES_MAX {
@@ -229,8 +228,9 @@ mod tests {
                 "\u{feff}P\r\n",
             ] {
                 let text = form.replace('P', password);
-                let little = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
-                let big = Vec::from_iter(text.encode_utf16().flat_map(u16::to_be_bytes));
+                let marked = format!("\u{feff}{text}");
+                let little = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+                let big = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_be_bytes));
                 for contents in [text.as_bytes(), &little, &big] {
                     assert_eq!(parse(contents).as_deref(), Ok(password), "{contents:?}");
                 }
@@ -249,7 +249,8 @@ mod tests {
             (b"secret\x1a", "U+001A"),
             ("secret\u{200b}".as_bytes(), "U+200B"),
             ("secret\u{a0}word".as_bytes(), "U+00A0"),
-            ("\u{feff}\u{feff}secret".as_bytes(), "U+FEFF"),
+            ("secret\u{feff}".as_bytes(), "U+FEFF"),
+            (b"s\0e\0c\0r\0e\0t\0", "UTF-16 without a byte order mark"),
             (b"secret\xe4", "save the file as UTF-8"),
             (b"", "1 to 72 bytes"),
             ("\u{feff} \r\n".as_bytes(), "1 to 72 bytes"),

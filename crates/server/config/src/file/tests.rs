@@ -234,7 +234,6 @@ fn a_file_means_the_same_however_an_editor_saved_it() {
         text.trim_end().as_bytes().to_vec(),
         utf16(b"\xff\xfe", u16::to_le_bytes),
         utf16(b"\xfe\xff", u16::to_be_bytes),
-        utf16(b"", u16::to_le_bytes),
         format!("---\n{text}...\n").into_bytes(),
         "{\"name\": \"m\", \"data-dir\": \"/x\", \"max-wals\": 7,}".into(),
         "  name: m\n  data-dir: /x\n  max-wals: 7\n".into(),

@@ -47,8 +47,6 @@ mod tests {
                 marked(b"\xef\xbb\xbf", text.as_bytes()),
                 marked(b"\xff\xfe", &little),
                 marked(b"\xfe\xff", &big),
-                little,
-                big,
             ] {
                 assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:?}");
             }
@@ -71,6 +69,5 @@ mod tests {
     fn an_invalid_encoding_is_reported_with_its_line() {
         let error = decode(b"name: m\n# Gr\xf6\xdfe\n").expect_err("Latin-1");
         assert_eq!(error, "line 2: invalid UTF-8: save the file as UTF-8");
-        assert!(decode(b"\xff\xfea").is_err() && decode(b"\xff\xfe\x00\xd8").is_err());
     }
 }

@@ -12,9 +12,9 @@ use go_flags::{
     self, Command, Group, Invocation,
     exit::{Code, Failure, Outcome},
     flag::{Flag, Flags, Kind},
-    unicode,
 };
 use go_text::{
+    encoding::as_utf8,
     quote::{quote, quote_list},
     words,
 };
@@ -176,10 +176,9 @@ async fn interactive(display: Display, client: &Client, preset: &Words) -> Outco
                 return Err(failure.expect("this function holds a sender"));
             }
         };
-        let Some(line) = line else {
-            let text = "error reading watch request line: EOF";
-            return Err(Failure::new(Code::InvalidInput, text));
-        };
+        let line = line.unwrap_or_else(|| Err(std::io::Error::other("EOF"))).map_err(|error| {
+            Failure::new(Code::InvalidInput, format!("error reading watch request line: {error}"))
+        })?;
         let shown = String::from_utf8_lossy(&line).into_owned();
         let words = words::split(&line)
             .ok_or_else(|| Failure::new(Code::InvalidInput, "invalid syntax"))?;
@@ -225,14 +224,18 @@ fn spawn(display: Display, watcher: Watcher, command: Vec<Vec<u8>>, failed: mpsc
 
 /// Streams the lines of standard input without their newlines. As in etcd's etcdctl, a last line
 /// without a newline is dropped.
-fn lines() -> mpsc::Receiver<Vec<u8>> {
+fn lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(LINES);
     std::thread::spawn(move || {
-        let Ok(mut input) = unicode::as_utf8(Box::new(std::io::stdin().lock())) else { return };
+        let mut input = match as_utf8(Box::new(std::io::stdin().lock())) {
+            Ok(input) => input,
+            Err(error) => return drop(sender.blocking_send(Err(error))),
+        };
         loop {
             let mut line = Vec::new();
             let read = input.read_until(b'\n', &mut line);
-            if read.is_err() || line.pop() != Some(b'\n') || sender.blocking_send(line).is_err() {
+            if read.is_err() || line.pop() != Some(b'\n') || sender.blocking_send(Ok(line)).is_err()
+            {
                 return;
             }
         }

@@ -28,9 +28,8 @@ use go_flags::{
     Command, Group, Invocation,
     exit::{Code, Failure, Outcome},
     flag::{Flag, Kind},
-    unicode,
 };
-use go_text::quote::quote;
+use go_text::{encoding::as_utf8, quote::quote};
 use inspect::key_view::children::{prefix_of, top};
 use tokio::runtime::Runtime;
 
@@ -102,7 +101,7 @@ pub(super) fn run(
     let unreadable = |error: std::io::Error| {
         Failure::new(Code::InvalidInput, format!("cannot read standard input: {error}"))
     };
-    for line in unicode::as_utf8(Box::new(stdin().lock())).map_err(unreadable)?.lines() {
+    for line in as_utf8(Box::new(stdin().lock())).map_err(unreadable)?.lines() {
         if shell.script(&line.map_err(unreadable)?)? {
             break;
         }

@@ -7,11 +7,8 @@
 use std::io::{self, BufRead};
 
 use api::etcdserverpb::TxnRequest;
-use go_flags::{
-    exit::{Code, Failure, Outcome},
-    unicode,
-};
-use go_text::words;
+use go_flags::exit::{Code, Failure, Outcome};
+use go_text::{encoding::as_utf8, words};
 
 use super::{comparison, request};
 
@@ -128,7 +125,7 @@ impl Script<'_> {
     fn read_line(&mut self) -> io::Result<Vec<u8>> {
         if self.lines.is_empty() {
             let input = std::mem::replace(&mut self.input, Box::new(io::empty()));
-            self.input = unicode::as_utf8(input)?;
+            self.input = as_utf8(input)?;
         }
         let mut line = Vec::new();
         self.input.read_until(b'\n', &mut line)?;
