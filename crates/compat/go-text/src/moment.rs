@@ -1,64 +1,21 @@
 //! Parses and formats times with nanosecond precision, like `time.Time` in Go's JSON (RFC 3339).
 
-use jiff::civil::{Date, Time};
+use jiff::{Timestamp, fmt::temporal::Pieces};
 
-use super::time::{EPOCH, rfc3339};
-
-const SECOND_NS: i64 = 1_000_000_000;
+use super::time::EPOCH;
 
 /// Formats Unix nanoseconds in UTC, without trailing zeros in the fraction.
 pub fn format(unix_ns: i64) -> String {
-    let seconds = unix_ns.div_euclid(SECOND_NS);
-    let ns = unix_ns.rem_euclid(SECOND_NS);
-    let mut text = rfc3339(seconds, None).expect("64 bits of nanoseconds end in the year 2262");
-    if ns != 0 {
-        let digits = format!(".{ns:09}");
-        text.insert_str(text.len() - 1, digits.trim_end_matches('0'));
-    }
-    text
+    let time = Timestamp::from_nanosecond(unix_ns.into());
+    time.expect("64 bits of nanoseconds end in the year 2262").to_string()
 }
 
 /// Parses a time into Unix nanoseconds. Returns `None` if it is invalid.
 pub fn parse(text: &str) -> Option<i128> {
-    let (date_and_time, rest) = text.split_at_checked(19)?;
-    let bytes = date_and_time.as_bytes();
-    for (at, mark) in [(4, b'-'), (7, b'-'), (10, b'T'), (13, b':'), (16, b':')] {
-        (bytes[at] == mark).then_some(())?;
-    }
-
-    let year = i16::try_from(number(date_and_time.get(..4)?)?).ok()?;
-    let pair = |at: usize| i8::try_from(number(date_and_time.get(at..at + 2)?)?).ok();
-    let date = Date::new(year, pair(5)?, pair(8)?).ok()?;
-    let time = Time::new(pair(11)?, pair(14)?, pair(17)?, 0).ok()?;
-
-    let (ns, zone) = match rest.strip_prefix('.') {
-        None => (0, rest),
-        Some(rest) => {
-            let (digits, zone) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-            (number(format!("{digits:0<9}").get(..9)?)?, zone)
-        }
-    };
-    let seconds = date.to_datetime(time).duration_since(EPOCH).as_secs() - offset(zone)?;
-    Some(i128::from(seconds) * i128::from(SECOND_NS) + i128::from(ns))
-}
-
-/// Parses a time zone offset into seconds east of UTC.
-fn offset(zone: &str) -> Option<i64> {
-    if zone == "Z" {
-        return Some(0);
-    }
-    let sign = if zone.starts_with('-') { -1 } else { 1 };
-    let (hours, minutes) = zone.strip_prefix(['+', '-'])?.split_once(':')?;
-    // Longer numbers could overflow.
-    if (hours.len(), minutes.len()) != (2, 2) {
-        return None;
-    }
-    Some(sign * i64::from(number(hours)? * 60 + number(minutes)?) * 60)
-}
-
-fn number(digits: &str) -> Option<u32> {
-    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then(|| digits.parse().ok())?
+    // Go rejects a leap second, which jiff reads as the second before it.
+    let pieces = Pieces::parse(text).ok().filter(|_| text.get(16..19) != Some(":60"))?;
+    let local = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH);
+    Some(local.as_nanos() - i128::from(pieces.to_numeric_offset()?.seconds()) * 1_000_000_000)
 }
 
 #[cfg(test)]

@@ -9,15 +9,10 @@ pub(crate) const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// Formats Unix seconds as `2026-11-21T08:25:35Z`, or with `micros` as `...35.364551Z`. Returns
 /// `None` outside the years 0 to 9999.
 pub fn rfc3339(seconds: i64, micros: Option<u32>) -> Option<String> {
-    let time = EPOCH.checked_add(SignedDuration::from_secs(seconds)).ok()?;
-    let year = Some(time.year()).filter(|year| (0..=9999).contains(year))?;
-    let month = time.month();
-    let day = time.day();
-    let hour = time.hour();
-    let minute = time.minute();
-    let second = time.second();
-    let fraction = micros.map(|micros| format!(".{micros:06}")).unwrap_or_default();
-    Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z"))
+    let fraction = SignedDuration::from_micros(micros.unwrap_or(0).into());
+    let time = EPOCH.checked_add(SignedDuration::from_secs(seconds).checked_add(fraction)?).ok()?;
+    let format = if micros.is_some() { "%FT%T%.6fZ" } else { "%FT%TZ" };
+    (time.year() >= 0).then(|| time.strftime(format).to_string())
 }
 
 #[cfg(test)]

@@ -29,7 +29,6 @@ mod rotate_options;
 mod sample;
 mod settings;
 mod timestamp;
-mod zone;
 
 use std::time::SystemTime;
 
@@ -41,7 +40,7 @@ pub use notice::{Concern, Notice, Severity, Value};
 pub use queue::{PATIENCE, lines_lost};
 pub use rotate::Rotating;
 pub use settings::LogConfig;
-pub use zone::unknown_zone;
+pub use timestamp::unknown_zone;
 
 /// Validates `--log-rotation-config-json`, with etcd's error texts.
 pub fn check_rotation(json: &str) -> Result<(), String> {

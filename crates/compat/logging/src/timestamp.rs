@@ -1,72 +1,72 @@
 //! Formats the timestamps of log lines: `2006-01-02T15:04:05.000000Z0700` in local time.
 
-use std::fmt::Write as _;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fmt::Write as _, sync::LazyLock, time::SystemTime};
 
-use go_text::time::rfc3339;
+use jiff::{Timestamp, tz::TimeZone};
 
-use crate::zone::local_offset;
+use crate::{Concern, Notice};
+
+/// The zone that `TZ` or `/etc/localtime` names, or else UTC. As in Go, it is looked up only once.
+static LOCAL: LazyLock<TimeZone> = LazyLock::new(TimeZone::system);
+
+/// Returns a warning if `TZ` names no zone that can be found.
+pub fn unknown_zone() -> Option<Notice> {
+    let value = std::env::var_os("TZ")?.to_string_lossy().into_owned();
+    let text = "ignoring TZ, because its time zone was not found";
+    let solution = "correct its name, install or mount /usr/share/zoneinfo, or set TZ to a POSIX \
+                    rule such as CET-1CEST,M3.5.0,M10.5.0/3";
+    // Without zone files, this name is not found, but the result is what it asks for.
+    (LOCAL.is_unknown() && value.trim_start_matches(':') != "Etc/UTC").then(|| {
+        Notice::warning(Concern::Ignored, text).text("TZ", value).text("solution", solution)
+    })
+}
 
 /// Appends the local time, followed by `Z` in UTC and by the offset as `+hhmm` elsewhere.
 pub(crate) fn write_timestamp(out: &mut String, now: SystemTime) {
-    let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
-    write_at_offset(out, seconds, since.subsec_micros(), local_offset(seconds));
+    write_in(&LOCAL, out, now);
+}
+
+fn write_in(zone: &TimeZone, out: &mut String, now: SystemTime) {
+    let time = Timestamp::try_from(now).unwrap_or_default().to_zoned_datetime(zone.clone());
+    let format = if time.offset().is_zero() { "%FT%T%.6fZ" } else { "%FT%T%.6f%z" };
+    write!(out, "{}", time.strftime(format)).expect("writing to a String cannot fail");
 }
 
 /// Formats a time for the name of a rotated file: `2006-01-02T15-04-05.000`, in UTC or local time.
 pub(crate) fn for_file_name(now: SystemTime, local: bool) -> String {
-    let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
-    let offset = if local { local_offset(seconds) } else { 0 };
-    let mut text = String::new();
-    write_at_offset(&mut text, seconds, since.subsec_micros(), offset);
-    text.truncate("2006-01-02T15:04:05.000".len());
-    text.replace(':', "-")
-}
-
-fn write_at_offset(out: &mut String, unix_seconds: i64, micros: u32, offset_seconds: i64) {
-    let local = rfc3339(unix_seconds.saturating_add(offset_seconds), Some(micros));
-    out.push_str(&local.unwrap_or_default());
-    if offset_seconds == 0 {
-        return;
-    }
-    out.pop();
-    let sign = if offset_seconds < 0 { '-' } else { '+' };
-    let minutes = offset_seconds.abs() / 60;
-    write!(out, "{sign}{:02}{:02}", minutes / 60, minutes % 60)
-        .expect("writing to a String cannot fail");
+    let zone = if local { LOCAL.clone() } else { TimeZone::UTC };
+    let time = zone.to_datetime(Timestamp::try_from(now).unwrap_or_default());
+    time.strftime("%FT%H-%M-%S%.3f").to_string()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
     use super::*;
 
-    fn at(seconds: i64, micros: u32, offset: i64) -> String {
-        let mut out = String::new();
-        write_at_offset(&mut out, seconds, micros, offset);
-        out
+    #[test]
+    fn a_time_has_six_decimals_and_the_offset_that_its_zone_had_then() {
+        let eastern = "EST5EDT,M3.2.0,M11.1.0";
+        for (rule, seconds, nanos, expected) in [
+            ("UTC0", 0, 0, "1970-01-01T00:00:00.000000Z"),
+            ("UTC0", 951_782_400, 5_000, "2000-02-29T00:00:00.000005Z"),
+            ("UTC0", 1_709_251_199, 999_999_999, "2024-02-29T23:59:59.999999Z"),
+            ("EET-2", 0, 0, "1970-01-01T02:00:00.000000+0200"),
+            ("NST3:30", 0, 0, "1969-12-31T20:30:00.000000-0330"),
+            (eastern, 1_767_225_600, 0, "2025-12-31T19:00:00.000000-0500"),
+            (eastern, 1_783_000_000, 0, "2026-07-02T09:46:40.000000-0400"),
+        ] {
+            let mut text = String::new();
+            let time = UNIX_EPOCH + Duration::new(seconds, nanos);
+            write_in(&TimeZone::posix(rule).unwrap(), &mut text, time);
+            assert_eq!(text, expected);
+        }
     }
 
     #[test]
-    fn dates_are_formatted_in_utc() {
-        assert_eq!(at(0, 0, 0), "1970-01-01T00:00:00.000000Z");
-        assert_eq!(at(951_782_400, 5, 0), "2000-02-29T00:00:00.000005Z");
-        assert_eq!(at(1_709_251_199, 999_999, 0), "2024-02-29T23:59:59.999999Z");
-        assert_eq!(at(4_107_542_400, 0, 0), "2100-03-01T00:00:00.000000Z");
-        assert_eq!(at(1_767_225_599, 0, 0), "2025-12-31T23:59:59.000000Z");
-    }
-
-    #[test]
-    fn offsets_move_the_time() {
-        assert_eq!(at(0, 0, 7_200), "1970-01-01T02:00:00.000000+0200");
-        assert_eq!(at(0, 0, -12_600), "1969-12-31T20:30:00.000000-0330");
-    }
-
-    #[test]
-    fn now_has_the_right_length() {
-        let mut out = String::new();
-        write_timestamp(&mut out, SystemTime::now());
-        assert!(out.len() == 27 || out.len() == 31, "{out}");
+    fn a_file_name_has_milliseconds_and_no_colons() {
+        let time = UNIX_EPOCH + Duration::new(951_826_154, 20_999_999);
+        assert_eq!(for_file_name(time, false), "2000-02-29T12-09-14.020");
     }
 }

@@ -1,12 +1,13 @@
 //! Probes a peer to measure the round-trip time and clock drift, and warns while it does not
 //! respond.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use api::ids::MemberId;
 use go_text::moment;
 use http::{HeaderMap, Method, StatusCode};
 use http_stack::base::Connection;
+use jiff::Timestamp;
 use tokio::time::{Instant, interval_at, sleep};
 
 use crate::{
@@ -56,14 +57,8 @@ pub(crate) struct Health {
 
 impl Health {
     pub(crate) fn current() -> Health {
-        Health { ok: true, now: moment::format(now()) }
+        Health { ok: true, now: Timestamp::now().to_string() }
     }
-}
-
-/// Returns the current time in Unix nanoseconds.
-fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
 }
 
 pub(crate) struct Prober {
@@ -203,7 +198,7 @@ impl Results {
         let smoothed = before.mul_f64(1.0 - WEIGHT) + took.mul_f64(WEIGHT);
         let half = i128::try_from(smoothed.as_nanos() / 2).unwrap_or_default();
         self.round_trip = Some(smoothed);
-        self.clock_difference_nanos = i128::from(now()) - peer_time - half;
+        self.clock_difference_nanos = Timestamp::now().as_nanosecond() - peer_time - half;
         self.healthy = true;
         self.error = None;
     }

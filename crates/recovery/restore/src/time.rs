@@ -1,15 +1,20 @@
 //! Parses points in time in the forms that people type or copy from other tools.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use go_text::duration;
+use jiff::{Timestamp, civil::DateTime, fmt::temporal::Pieces, tz::Offset};
 
-use go_text::{duration, moment};
-
-const MONTHS: [&str; 12] =
-    ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
+/// How `kubectl describe` and `date` print a time in English locales, without the zone.
+const PRINTED: [&str; 6] = [
+    "%a, %d %b %Y %T",
+    "%a %b %d %T %Y",
+    "%a %b %d %I:%M:%S %p %Y",
+    "%a %d %b %T %Y",
+    "%a %d %b %Y %T",
+    "%a %d %b %Y %I:%M:%S %p",
+];
 
 pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
 }
 
 /// Returns the Unix milliseconds of a date, a Unix time, or a duration before `now_ms`.
@@ -56,72 +61,27 @@ pub(crate) fn date(text: &str) -> Option<u64> {
 /// Also returns whether the date has a zone. Zone names other than UTC are ambiguous, so they count
 /// only after a numeric offset, as Go prints them.
 fn zoned_date(text: &str) -> Option<(u64, bool)> {
-    let (day, rest) = split_day(text)?;
-
-    let in_clock = |c: char| c.is_ascii_digit() || matches!(c, ':' | '.' | ',');
-    let (clock, zone) = rest.split_at(rest.find(|c| !in_clock(c)).unwrap_or(rest.len()));
-    let mut clock = match clock.len() {
-        0 => "00:00:00".to_owned(),
-        5 => format!("{clock}:00"),
-        _ => clock.replace(',', "."),
-    };
-
-    let mut zone: Vec<_> = zone.split_whitespace().collect();
-    if let Some(&half @ ("AM" | "PM")) = zone.first() {
-        let hour = clock.get(..2)?.parse::<u8>().ok().filter(|hour| (1..=12).contains(hour))?;
-        clock.replace_range(..2, &format!("{:02}", hour % 12 + if half == "PM" { 12 } else { 0 }));
-        zone.remove(0);
+    let is_offset = |word: &str| word.starts_with(['+', '-']);
+    let mut words: Vec<&str> = text.split_whitespace().collect();
+    if matches!(words[..], [_, _, offset, name] if is_offset(offset) && !matches!(name, "AM" | "PM"))
+    {
+        words.pop();
     }
 
-    let has_zone = !zone.is_empty();
-    let zone = match zone[..] {
-        [] | ["Z" | "UTC" | "GMT"] => "Z".to_owned(),
-        [offset] => with_colon(offset)?,
-        [offset, name] if !matches!(name, "AM" | "PM") => with_colon(offset)?,
-        _ => return None,
-    };
-    let unix_ms = moment::parse(&format!("{day}T{clock}{zone}"))? / 1_000_000;
-    Some((u64::try_from(unix_ms).ok()?, has_zone))
-}
+    // Rewrite the text in ISO 8601, where the zone is no word of its own.
+    let zone = words.iter().position(|it| is_offset(it) || matches!(*it, "Z" | "UTC" | "GMT"));
+    let zone =
+        zone.map(|at| words.remove(at)).map_or("", |it| if is_offset(it) { it } else { "Z" });
+    let local = words.join(" ");
+    let printed = PRINTED.iter().find_map(|format| DateTime::strptime(format, &local).ok());
+    let iso = printed.map_or(local, |time| time.to_string()) + zone;
 
-/// Returns the day as `2026-01-31`, and the rest, which has the time and the zone.
-fn split_day(text: &str) -> Option<(String, String)> {
-    let mut words: Vec<&str> = text.split_whitespace().collect();
-
-    Some(match words.iter().position(|word| MONTHS.contains(word)) {
-        // `Sat, 31 Jan 2026 14:02:11 +0000` from kubectl, or `Sat Jan 31 14:02:11 UTC 2026` from
-        // date.
-        Some(at) => {
-            let month = MONTHS.iter().position(|month| *month == words[at])? + 1;
-            words.remove(at);
-            let mut take = |lengths: &[usize]| {
-                let is_it = |word: &&str| is_number(word) && lengths.contains(&word.len());
-                words.iter().position(is_it).map(|at| words.remove(at))
-            };
-            let day = format!("{}-{month:02}-{:0>2}", take(&[4])?, take(&[1, 2])?);
-            let is_weekday = |word: &str| word.starts_with(|first: char| first.is_alphabetic());
-            let skip = usize::from(words.first().is_some_and(|word| is_weekday(word)));
-            (day, words[skip..].join(" "))
-        }
-        // `20260131T140211Z`, the basic format of ISO 8601.
-        None if text.get(..8).is_some_and(is_number) => {
-            let (day, rest) = text.split_once('T').filter(|(day, _)| day.len() == 8)?;
-            let (clock, zone) = rest.split_at_checked(6).filter(|(clock, _)| is_number(clock))?;
-            let day = format!("{}-{}-{}", &day[..4], &day[4..6], &day[6..]);
-            (day, format!("{}:{}:{}{zone}", &clock[..2], &clock[2..4], &clock[4..]))
-        }
-        None => {
-            let (day, rest) = text.split_at_checked(10)?;
-            (day.to_owned(), rest.strip_prefix('T').unwrap_or(rest).trim_start().to_owned())
-        }
-    })
-}
-
-/// Converts an offset of the form `+01`, `+0100` or `+01:00` to the last of these.
-fn with_colon(offset: &str) -> Option<String> {
-    let (hours, minutes) = offset.split_at_checked(3)?;
-    let minutes = if minutes.is_empty() { "00" } else { minutes.trim_start_matches(':') };
-    Some(format!("{hours}:{minutes}"))
+    // jiff also reads eight digits as a date, and allows a zone's name in brackets.
+    let pieces = Pieces::parse(&iso).ok().filter(|_| !is_number(&iso) && !iso.contains('['))?;
+    let offset = pieces.to_numeric_offset();
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or_default());
+    let time = offset.unwrap_or(Offset::UTC).to_timestamp(local).ok()?;
+    Some((u64::try_from(time.as_millisecond()).ok()?, offset.is_some()))
 }
 
 #[cfg(test)]
@@ -157,6 +117,13 @@ mod tests {
             ("Wed Dec 31 12:00:00 PM UTC 2025", NOON),
             ("Wed Dec 31 12:00:00 AM UTC 2025", NOON - 12 * 3_600_000),
             ("Wed Dec 31 01:00:00 PM +01 2025", NOON),
+            ("Wed 31 Dec 12:00:00 UTC 2025", NOON),
+            ("Wed 31 Dec 2025 12:00:00 UTC", NOON),
+            ("Wed 31 Dec 2025 12:00:00 PM UTC", NOON),
+            ("Wed, 31 Dec 2025 12:00:00 GMT", NOON),
+            ("Thu Jan  1 12:00:00 UTC 2026", NOON + DAY_MS),
+            ("2025-12-31 15:00:00 +0300 +03", NOON),
+            ("2025-12-31T13:00:00.25+0100", NOON + 250),
             ("20251231T120000Z", NOON),
             ("5 minutes ago", NOON - 300_000),
             ("1767182400", NOON),
@@ -187,6 +154,13 @@ mod tests {
             "2025-12-31 12:00:00 CET",
             "Wed Dec 31 13:00:00 PM UTC 2025",
             "Wed Dec 31 01:00:00 PM CET 2025",
+            "Thu Dec 31 12:00:00 UTC 2025",
+            "Wed Dec 31 12:00:00 UTC 25",
+            "2025-12-31 01:00:00 +01 PM",
+            "2025-12-31 13:00:00+01:00 UTC",
+            "2025-12-31T12:00[Europe/Berlin]",
+            "2025-12-31 9:00",
+            "1969-12-31",
             "20251231",
             "5M ago",
             "99999999999999999999d",

@@ -1,21 +1,16 @@
-//! The `date` utility. It accepts only conversions that glibc and musl print as GNU `date` does.
+//! The `date` utility. It accepts only conversions that jiff prints as GNU `date` does.
 
-use std::{
-    io::{Write, stdout},
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::io::{Write, stdout};
 
 use go_flags::Invocation;
+use jiff::{Timestamp, ZonedDateTime, fmt::strtime, tz::TimeZone};
 
 use crate::{
     tools::{Parsed, job},
     variables::shown,
 };
 
-/// Conversions that are passed to `strftime`.
-const CONVERSIONS: &[u8] = b"aAbBCdDeFgGhHIjmMnpRStTuUVwWyYzZ%";
-/// The beginning of the last day of the year 9999.
-const SECONDS_MAX: u64 = 253_402_214_400;
+const CONVERSIONS: &[u8] = b"aAbBCdDeFgGhHIjmMnNpRsStTuUVwWyYzZ%";
 
 pub(crate) fn date(invocation: &Invocation<Parsed>) -> Parsed {
     let mut utc = false;
@@ -41,60 +36,49 @@ pub(crate) fn date(invocation: &Invocation<Parsed>) -> Parsed {
             return Err("more than one format was given".into());
         }
     }
-    let time = time.unwrap_or(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
-    let line = render(format.unwrap_or(b"%a %b %e %T %Z %Y"), time, utc)?;
+    let zone = if utc { TimeZone::UTC } else { TimeZone::try_system().unwrap_or(TimeZone::UTC) };
+    let time = time.unwrap_or_else(Timestamp::now).to_zoned_datetime(zone);
+    let line = render(format.unwrap_or(b"%a %b %e %T %Z %Y"), &time)?;
     job(move || Ok(stdout().write_all(&line)?))
 }
 
-fn timestamp(word: &[u8]) -> Result<Duration, String> {
+fn timestamp(word: &[u8]) -> Result<Timestamp, String> {
     let seconds = shown(word).strip_prefix('@').and_then(|digits| digits.parse().ok());
-    let seconds = seconds.filter(|seconds| *seconds <= SECONDS_MAX);
-    seconds.map(Duration::from_secs).ok_or_else(|| format!("unsupported date {:?}", shown(word)))
+    let time = seconds.filter(|it| *it >= 0).and_then(|it| Timestamp::from_second(it).ok());
+    time.ok_or_else(|| format!("unsupported date {:?}", shown(word)))
 }
 
-fn render(mut format: &[u8], time: Duration, utc: bool) -> Result<Vec<u8>, String> {
-    let calendar = calendar(time, utc).ok_or("the time is out of range")?;
+fn render(mut format: &[u8], time: &ZonedDateTime) -> Result<Vec<u8>, String> {
     let mut line = Vec::new();
     while let Some(at) = format.iter().position(|byte| *byte == b'%') {
-        line.extend_from_slice(&format[..at]);
-        let (text, rest) = match &format[at + 1..] {
-            [b's', rest @ ..] => (time.as_secs().to_string(), rest),
-            [b'N', rest @ ..] => (format!("{:09}", time.subsec_nanos()), rest),
-            [b'Z', rest @ ..] if utc => ("UTC".to_owned(), rest),
-            [b':', b'z', rest @ ..] => {
-                let sign = if calendar.tm_gmtoff < 0 { '-' } else { '+' };
-                let minutes = calendar.tm_gmtoff.abs() / 60;
-                (format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60), rest)
-            }
-            [letter, rest @ ..] if CONVERSIONS.contains(letter) => {
-                (convert(*letter, &calendar), rest)
-            }
+        let end = match &format[at + 1..] {
+            [b':', b'z', ..] => at + 3,
+            [letter, ..] if CONVERSIONS.contains(letter) => at + 2,
             _ => return Err(format!("unsupported format at {:?}", shown(&format[at..]))),
         };
+        let text = strtime::format(&format[at..end], time).map_err(|error| error.to_string())?;
+        line.extend_from_slice(&format[..at]);
         line.extend_from_slice(text.as_bytes());
-        format = rest;
+        format = &format[end..];
     }
     Ok([&line, format, b"\n"].concat())
 }
 
-fn calendar(time: Duration, utc: bool) -> Option<libc::tm> {
-    let seconds = time.as_secs().try_into().ok()?;
-    let split = if utc { libc::gmtime_r } else { libc::localtime_r };
-    // SAFETY: `tm` is a plain C struct, for which zeroes are valid, and both pointers refer to
-    // local variables that outlive the call.
-    unsafe {
-        let mut calendar = std::mem::zeroed();
-        (!split(&seconds, &mut calendar).is_null()).then_some(calendar)
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn convert(letter: u8, calendar: &libc::tm) -> String {
-    let format = [b'%', letter, 0];
-    let mut text = [0_u8; 64];
-    // SAFETY: the format ends with a zero byte, `calendar` was filled in by libc, and `strftime`
-    // writes at most `text.len()` bytes.
-    let length = unsafe {
-        libc::strftime(text.as_mut_ptr().cast(), text.len(), format.as_ptr().cast(), calendar)
-    };
-    shown(&text[..length]).into_owned()
+    /// The expected texts are those of GNU `date`.
+    #[test]
+    fn every_conversion_is_printed_as_gnu_date_does() {
+        let letters = CONVERSIONS.iter().map(|letter| format!("%{} ", char::from(*letter)));
+        let format = letters.collect::<String>() + "%:z";
+        let time = Timestamp::from_second(1_767_323_045).unwrap();
+        let time = time.to_zoned_datetime(TimeZone::posix("IST-5:30").unwrap());
+        assert_eq!(
+            shown(&render(format.as_bytes(), &time).unwrap()),
+            "Fri Friday Jan January 20 02 01/02/26  2 2026-01-02 26 2026 Jan 08 08 002 01 34 \n \
+             000000000 AM 08:34 1767323045 05 \t 08:34:05 5 00 01 5 00 26 2026 +0530 IST % +05:30\n"
+        );
+    }
 }
