@@ -162,7 +162,7 @@ impl Connector {
         let (Some(proxy), Address::Tcp(address)) = (&self.proxy, &endpoint.address) else {
             return false;
         };
-        host_port(address).is_ok_and(|(host, port)| proxy.serves(host, port))
+        host_port(address).is_ok_and(|(host, port)| proxy.tunnel_to(host, port).is_some())
     }
 
     /// Opens the endpoint's socket, and returns it with whether it uses TLS.

@@ -322,7 +322,8 @@ async fn a_proxy_reaches_a_name_that_only_it_can_resolve() {
     });
     let variable = |name: &str| (name == "HTTPS_PROXY").then(|| address.to_string());
     let config = Config::new(vec![Endpoint::parse("http://inner.invalid:2379")]);
-    let client = Client::with_proxy(config, tls::Proxy::from_variables(variable)).await.unwrap();
+    let client =
+        Client::with_proxy(config, tls::Proxy::from_variables(variable).unwrap()).await.unwrap();
     client.with_timeout(Duration::from_secs(60)).put(put("a")).await.unwrap();
     assert_eq!(server.received("KV/Put").len(), 1);
 }

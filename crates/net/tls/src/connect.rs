@@ -188,19 +188,13 @@ impl Connector {
         host: &str,
         port: u16,
     ) -> Result<Stream, Error> {
-        let Some(proxy) = proxy.filter(|proxy| proxy.serves(host, port)) else {
+        let Some(tunnel) = proxy.and_then(|proxy| proxy.tunnel_to(host, port)) else {
             return self.connect(scheme, host, port).await;
         };
         let limit = self.inner.dial_timeout + self.inner.handshake_timeout;
-        let tunnel = tokio::time::timeout(limit, proxy.tunnel(self, host, port)).await;
-        let tunnel = tunnel.unwrap_or(Err(TunnelError::TimedOut));
-        let socket = tunnel.map_err(|error| Error::Dial {
-            address: format!("{host}:{port}"),
-            reason: error.to_string(),
-            kind: error.kind(),
-            is_refused: false,
-            is_lookup: false,
-        })?;
+        let socket = tokio::time::timeout(limit, tunnel.open(self)).await;
+        let socket =
+            socket.unwrap_or(Err(TunnelError::TimedOut)).map_err(|it| tunnel.failure(it))?;
         self.inner.secure(scheme, host.trim_matches(['[', ']']), socket).await
     }
 

@@ -67,7 +67,7 @@ pub use lookup_error::LookupError;
 pub use notes::CertificateNames;
 pub use parts::{check_key_pair, common_name, own_certificate};
 pub use policy::Policy;
-pub use proxy::{InvalidProxy, Proxy};
+pub use proxy::{InvalidProxy, Proxy, Tunnel};
 pub use read_ahead::ReadAhead;
 pub use revocation::Revocable;
 pub use stream::{Socket, Stream};

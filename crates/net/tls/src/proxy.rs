@@ -1,9 +1,8 @@
 //! Tunnels through the HTTP proxy that `HTTPS_PROXY` names, except to the hosts in `NO_PROXY`.
 
-use std::{io, net::IpAddr};
+use std::io;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use go_text::escape::{Part, unescape};
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use url::Url;
 
@@ -17,23 +16,15 @@ const RESPONSE_MAX_BYTES: usize = 16 << 10;
 #[error("invalid HTTPS_PROXY: expected http://[USER:PASSWORD@]HOST:PORT")]
 pub struct InvalidProxy;
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum TunnelError {
-    #[error(transparent)]
-    Invalid(#[from] InvalidProxy),
-    #[error("the proxy (HTTPS_PROXY) did not respond")]
-    TimedOut,
-    #[error("proxy {host}:{port} (HTTPS_PROXY): {failure}")]
-    Failed { host: String, port: u16, failure: ProxyFailure },
-}
-
 /// Why the exchange with a proxy failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ProxyFailure {
+pub(crate) enum TunnelError {
     #[error(transparent)]
     Dial(#[from] Error),
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error("it did not respond")]
+    TimedOut,
     #[error("the response to CONNECT is too long")]
     TooLong,
     /// The field is the status line.
@@ -41,73 +32,93 @@ pub(crate) enum ProxyFailure {
     Refused(String),
 }
 
-impl TunnelError {
-    /// Returns the system's error, if the proxy could not be dialed.
-    pub(crate) fn kind(&self) -> Option<io::ErrorKind> {
-        match self {
-            TunnelError::Failed {
-                failure: ProxyFailure::Dial(Error::Dial { kind, .. }), ..
-            } => *kind,
-            _ => None,
-        }
-    }
-}
-
 /// A proxy, and the hosts that are reached without it. Not `Debug`: it may hold a password.
 #[derive(Clone)]
 pub struct Proxy {
-    /// `None` if the variable is not a valid URL.
-    server: Option<Server>,
+    url: Url,
     exceptions: String,
 }
 
-#[derive(Clone)]
-struct Server {
-    host: String,
-    port: u16,
-    /// The header line with the user and password, or nothing.
-    authorization: String,
-}
+impl Proxy {
+    /// Reads `HTTPS_PROXY` and `NO_PROXY`, or their lowercase forms, through `variable`.
+    pub fn from_variables(
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<Proxy>, InvalidProxy> {
+        let get = |name: &str| variable(name).filter(|value| !value.is_empty());
+        let variable = |name: &str| get(name).or_else(|| get(&name.to_lowercase()));
+        let Some(given) = variable("HTTPS_PROXY") else { return Ok(None) };
 
-impl Server {
-    fn parse(given: &str) -> Option<Server> {
-        let scheme = if given.contains("://") { "" } else { "http://" };
-        let url = Url::parse(&format!("{scheme}{given}")).ok().filter(|u| u.scheme() == "http")?;
-        let mut authorization = String::new();
-        if !url.username().is_empty() {
-            let user = format!("{}:{}", url.username(), url.password().unwrap_or_default());
-            let user = BASE64.encode(unescape(user, Part::User).ok()?);
-            authorization = format!("Proxy-Authorization: Basic {user}\r\n");
-        }
-        let host = url.host_str()?.to_owned();
-        let port = url.port().unwrap_or(80);
-        Some(Server { host, port, authorization })
+        // This escapes an `@` in a password, which Go allows and the matcher does not.
+        let url =
+            Url::parse(&if given.contains("://") { given } else { format!("http://{given}") });
+        let url = url.ok().filter(|url| url.scheme() == "http").ok_or(InvalidProxy)?;
+        Matcher::builder().all(url.as_str()).build_strict().map_err(|_| InvalidProxy)?;
+        Ok(Some(Proxy { url, exceptions: variable("NO_PROXY").unwrap_or_default() }))
     }
 
-    async fn tunnel(
-        &self,
-        connector: &Connector,
-        host: &str,
-        port: u16,
-    ) -> Result<Socket, ProxyFailure> {
-        let stream = connector.connect(Scheme::Plain, &self.host, self.port).await?;
-        let Stream::Plain(mut socket) = stream else {
-            unreachable!("a plain connection has no TLS");
-        };
+    /// The proxy of this process's environment. As in Go, it is never used for `localhost` and
+    /// loopback addresses. A proxy of another kind, such as SOCKS, is ignored with a warning.
+    pub fn from_environment() -> Option<Proxy> {
+        let proxy = Proxy::from_variables(|name| std::env::var(name).ok()).inspect_err(|error| {
+            conditions::raise!(
+                WARN, SETTING_UNUSED,
+                %error,
+                "ignoring HTTPS_PROXY and connecting directly"
+            );
+        });
+        let mut proxy = proxy.ok()??;
+        proxy.exceptions += ",localhost,127.0.0.0/8,::1";
+        Some(proxy)
+    }
 
+    /// Returns the tunnel to a host, unless it is reached directly. An empty host is this machine.
+    pub fn tunnel_to(&self, host: &str, port: u16) -> Option<Tunnel> {
         let target = match host.trim_matches(['[', ']']) {
+            "" => return None,
             host if host.contains(':') => format!("[{host}]:{port}"),
             host => format!("{host}:{port}"),
         };
-        let authorization = &self.authorization;
-        let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{authorization}\r\n");
-        socket.write_all(request.as_bytes()).await?;
+
+        // The matcher has the rules of curl. Go also allows `host:port`, `[::1]` and `*.domain`.
+        let port = format!(":{port}");
+        let rules = self.exceptions.split(',').map(str::trim).map(|rule| {
+            let rule = rule.strip_suffix(&port).unwrap_or(rule).trim_matches(['[', ']']);
+            rule.strip_prefix('*').filter(|domain| !domain.is_empty()).unwrap_or(rule)
+        });
+        let matcher = Matcher::builder().all(self.url.as_str()).no(Vec::from_iter(rules).join(","));
+        let proxy = matcher.build_lossy().intercept(&format!("https://{target}").parse().ok()?)?;
+        Some(Tunnel { proxy, target })
+    }
+}
+
+/// The way through a proxy to one address.
+///
+/// hyper-util's `Tunnel` discards what it reads after the proxy's response, such as the settings
+/// that a gRPC server without TLS sends first. It also hides the status of a refusal.
+pub struct Tunnel {
+    proxy: Intercept,
+    target: String,
+}
+
+impl Tunnel {
+    /// Opens the tunnel. The caller limits how long the proxy may take to respond.
+    pub(crate) async fn open(&self, connector: &Connector) -> Result<Socket, TunnelError> {
+        let (host, port) = self.proxy_address();
+        let Stream::Plain(mut socket) = connector.connect(Scheme::Plain, host, port).await? else {
+            unreachable!("a plain connection has no TLS");
+        };
+
+        let mut request = format!("CONNECT {0} HTTP/1.1\r\nHost: {0}\r\n", self.target);
+        if let Some(user) = self.proxy.basic_auth().and_then(|value| value.to_str().ok()) {
+            request += &format!("Proxy-Authorization: {user}\r\n");
+        }
+        socket.write_all((request + "\r\n").as_bytes()).await?;
 
         // The response is read byte by byte, because what follows it belongs to the tunnel.
         let mut response = Vec::new();
         while !response.ends_with(b"\r\n\r\n") {
             if response.len() == RESPONSE_MAX_BYTES {
-                return Err(ProxyFailure::TooLong);
+                return Err(TunnelError::TooLong);
             }
             response.push(socket.read_u8().await?);
         }
@@ -116,111 +127,92 @@ impl Server {
         let line = response.lines().next().unwrap_or_default();
         match line.split(' ').nth(1) {
             Some(status) if status.starts_with('2') => Ok(socket),
-            _ => Err(ProxyFailure::Refused(line.to_owned())),
+            _ => Err(TunnelError::Refused(line.to_owned())),
         }
     }
-}
 
-impl Proxy {
-    /// Reads `HTTPS_PROXY` and `NO_PROXY`, or their lowercase forms, through `variable`.
-    pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Proxy> {
-        let get = |name: &str| variable(name).filter(|value| !value.is_empty());
-        let variable = |name: &str| get(name).or_else(|| get(&name.to_lowercase()));
-        let server = Server::parse(&variable("HTTPS_PROXY")?);
-        Some(Proxy { server, exceptions: variable("NO_PROXY").unwrap_or_default().to_lowercase() })
-    }
-
-    /// The proxy of this process's environment. As in Go, it is never used for `localhost` and
-    /// loopback addresses. A proxy of another kind, such as SOCKS, is ignored with a warning.
-    pub fn from_environment() -> Option<Proxy> {
-        let mut proxy = Proxy::from_variables(|name| std::env::var(name).ok())?;
-        if let Err(error) = proxy.check() {
-            conditions::raise!(
-                WARN, SETTING_UNUSED,
-                %error,
-                "ignoring HTTPS_PROXY and connecting directly"
-            );
-            return None;
+    /// Describes a failure to open the tunnel.
+    pub(crate) fn failure(&self, error: TunnelError) -> Error {
+        let (host, port) = self.proxy_address();
+        Error::Dial {
+            address: self.target.clone(),
+            reason: format!("proxy {host}:{port} (HTTPS_PROXY): {error}"),
+            kind: if let TunnelError::Dial(Error::Dial { kind, .. }) = error { kind } else { None },
+            is_refused: false,
+            is_lookup: false,
         }
-        proxy.exceptions += ",localhost,127.0.0.0/8,::1/128";
-        Some(proxy)
     }
 
-    /// Fails if `HTTPS_PROXY` is not a valid URL.
-    pub fn check(&self) -> Result<(), String> {
-        self.server().map(drop).map_err(|error| error.to_string())
+    fn proxy_address(&self) -> (&str, u16) {
+        let uri = self.proxy.uri();
+        (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(80))
     }
-
-    fn server(&self) -> Result<&Server, InvalidProxy> {
-        self.server.as_ref().ok_or(InvalidProxy)
-    }
-
-    /// Whether connections to this host go through the proxy. An empty host is this machine.
-    pub fn serves(&self, host: &str, port: u16) -> bool {
-        let host = host.trim_matches(['[', ']']).to_lowercase();
-        let port = format!(":{port}");
-        let mut rules = self.exceptions.split(',').map(str::trim).filter(|rule| !rule.is_empty());
-        let excepted = rules.any(|rule| {
-            let name = rule.strip_suffix(&port).unwrap_or(rule).trim_matches(['[', ']', '*', '.']);
-            let is_below = host.strip_suffix(name).is_some_and(|rest| rest.ends_with('.'));
-            rule == "*" || host == name || is_below || is_in_network(&host, rule) == Some(true)
-        });
-        !excepted && !host.is_empty()
-    }
-
-    /// Opens a tunnel to a host. The caller limits how long the proxy may take to respond.
-    pub(crate) async fn tunnel(
-        &self,
-        connector: &Connector,
-        host: &str,
-        port: u16,
-    ) -> Result<Socket, TunnelError> {
-        let server = self.server()?;
-        server.tunnel(connector, host, port).await.map_err(|failure| TunnelError::Failed {
-            host: server.host.clone(),
-            port: server.port,
-            failure,
-        })
-    }
-}
-
-/// Whether an address is in a network such as `10.0.0.0/8`; `None` if they are not of that form.
-fn is_in_network(address: &str, network: &str) -> Option<bool> {
-    let (first, bits) = network.split_once('/')?;
-    let shared = match (address.parse().ok()?, first.parse().ok()?) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        _ => return None,
-    };
-    Some(shared >= bits.parse().ok()?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn proxy(variables: &[(&str, &str)]) -> Option<Proxy> {
+    fn proxy(variables: &[(&str, &str)]) -> Result<Option<Proxy>, InvalidProxy> {
         let value = |name: &str| variables.iter().find(|(given, _)| *given == name);
         Proxy::from_variables(|name| value(name).map(|(_, value)| value.to_string()))
     }
 
     #[test]
-    fn no_proxy_names_hosts_domains_and_networks() {
-        let exceptions = ("NO_PROXY", "minio, .corp.test,10.0.0.0/8,[::1],one:9000,");
-        let proxy = proxy(&[("https_proxy", "proxy:3128"), exceptions]).unwrap();
-        for host in ["minio", "S3.corp.test", "10.2.3.4", "[::1]", ""] {
-            assert!(!proxy.serves(host, 443), "{host}");
+    fn no_proxy_names_hosts_domains_networks_and_ports() {
+        for (rules, direct, tunneled) in [
+            ("minio,", "minio", "dominio"),
+            ("a, .Corp.test", "S3.corp.test", "corp.test.example"),
+            ("corp.test", "s3.corp.test", "mycorp.test"),
+            ("*.corp.test", "s3.corp.test", "s3.test"),
+            ("10.0.0.1/8", "10.2.3.4", "11.0.0.1"),
+            ("fd00::/8", "[fd12::1]", "[fe00::1]"),
+            ("[::1]", "::1", "::2"),
+            ("one:443,two:9000", "one", "two"),
+            ("10.0.0.1:443,10.0.0.2:9000", "10.0.0.1", "10.0.0.2"),
+            ("[fd00::1]:443,[fd00::2]:9000", "[fd00::1]", "[fd00::2]"),
+            ("", "", "under_score"),
+        ] {
+            let variables = [("https_proxy", "proxy:3128"), ("NO_PROXY", rules)];
+            let proxy = proxy(&variables).unwrap().unwrap();
+            assert!(proxy.tunnel_to(direct, 443).is_none(), "{rules}");
+            assert!(proxy.tunnel_to(tunneled, 443).is_some(), "{rules}");
         }
-        for host in ["dominio", "11.0.0.1", "one"] {
-            assert!(proxy.serves(host, 443), "{host}");
-        }
-        assert!(!proxy.serves("one", 9000));
+        let proxy = proxy(&[("HTTPS_PROXY", "proxy"), ("no_proxy", "*")]).unwrap().unwrap();
+        assert!(["a", "10.0.0.1"].iter().all(|host| proxy.tunnel_to(host, 443).is_none()));
     }
 
     #[test]
-    fn an_empty_variable_means_no_proxy_and_an_invalid_one_is_not_quoted() {
-        assert!(proxy(&[("HTTPS_PROXY", "")]).is_none());
-        let error = proxy(&[("HTTPS_PROXY", "socks5://a:secret@b")]).unwrap().check().unwrap_err();
-        assert_eq!(error, "invalid HTTPS_PROXY: expected http://[USER:PASSWORD@]HOST:PORT");
+    fn an_empty_variable_means_no_proxy_and_only_http_is_valid() {
+        assert!(proxy(&[("HTTPS_PROXY", "")]).unwrap().is_none());
+        for url in ["socks5://a:secret@b", "https://b", "b:port", "http://"] {
+            assert_eq!(proxy(&[("HTTPS_PROXY", url)]).err(), Some(InvalidProxy), "{url}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_tunnel_sends_the_password_and_keeps_what_follows_the_response() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("me:p@%2Fss@{}", listener.local_addr().unwrap());
+        let proxy = proxy(&[("HTTPS_PROXY", &url)]).unwrap();
+        let server = tokio::spawn(async move {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(socket.read_u8().await.unwrap().into());
+            }
+            socket.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.unwrap();
+            head
+        });
+
+        let connector = Connector::plain(&crate::ClientOptions::default());
+        let stream = connector.connect_via(proxy.as_ref(), Scheme::Plain, "127.0.0.1", 24999).await;
+        let mut received = String::new();
+        stream.unwrap().read_to_string(&mut received).await.unwrap();
+
+        assert_eq!(received, "first");
+        let expected = "CONNECT 127.0.0.1:24999 HTTP/1.1\r\nHost: 127.0.0.1:24999\r\n\
+                        Proxy-Authorization: Basic bWU6cEAvc3M=\r\n\r\n";
+        assert_eq!(server.await.unwrap(), expected);
     }
 }

@@ -117,8 +117,7 @@ impl Client {
             false => tls::Connector::plain(&options),
         };
         let variable = |name: &str| trust.options.variable(name).map(str::to_owned);
-        let proxy = tls::Proxy::from_variables(variable).filter(|_| encrypted);
-        proxy.iter().try_for_each(tls::Proxy::check).map_err(|_| tls::InvalidProxy)?;
+        let proxy = if encrypted { tls::Proxy::from_variables(variable)? } else { None };
         let inner = Inner {
             pool: Pool::new(connector, proxy),
             guards_completion: AtomicBool::new(false),
