@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Result, bail, ensure};
 use backend::engine::{DB_NAME, STORE_NAME, free_disk_space};
 use rustix::fs::Access;
+use vfs::mounts::{self, MountInfo};
 
 use crate::{
     owner::caller,
@@ -87,7 +88,7 @@ impl DataDir {
     }
 
     fn check_renames(&self, repair: Repair) -> Result<()> {
-        let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
+        let mounts = mounts::current();
         let renamed = if repair.swaps() {
             vec![self.member(), self.wal().to_path_buf()]
         } else {
@@ -221,17 +222,8 @@ impl DataDir {
     }
 }
 
-/// Looks for a path in the text of `/proc/self/mountinfo`.
-fn is_mount_point(mounts: &[u8], path: &Path) -> bool {
-    let mut escaped = Vec::new();
-    for &byte in path.as_os_str().as_encoded_bytes() {
-        match byte {
-            b' ' | b'\t' | b'\n' | b'\\' => escaped.extend(format!("\\{byte:03o}").bytes()),
-            _ => escaped.push(byte),
-        }
-    }
-    let mut lines = mounts.split(|byte| *byte == b'\n');
-    lines.any(|line| line.split(|byte| *byte == b' ').nth(4) == Some(&escaped))
+fn is_mount_point(mounts: &[MountInfo], path: &Path) -> bool {
+    mounts.iter().any(|mount| mount.mount_point.to_string_lossy() == path.to_string_lossy())
 }
 
 #[cfg(test)]
@@ -251,6 +243,7 @@ mod tests {
     #[test]
     fn a_bind_mount_is_recognized_by_its_path() {
         let mounts = b"36 35 98:0 /a /var/lib/my\\040etcd/member rw - ext4 /dev/sda1 rw\n";
+        let mounts = &mounts::parse(mounts);
         assert!(is_mount_point(mounts, Path::new("/var/lib/my etcd/member")));
         assert!(!is_mount_point(mounts, Path::new("/var/lib/my etcd")));
         assert!(!is_mount_point(mounts, Path::new("/a")));

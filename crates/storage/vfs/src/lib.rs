@@ -16,6 +16,8 @@ mod fs;
 pub mod mem;
 #[allow(clippy::disallowed_methods, reason = "the files of the kernel")]
 pub mod memory;
+#[allow(clippy::disallowed_methods, reason = "the files of the kernel")]
+pub mod mounts;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the real file system")]
 pub mod os;
 

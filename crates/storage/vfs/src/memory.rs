@@ -1,7 +1,8 @@
 //! Finds out how much memory this process may use, for itself and for the page cache.
 //!
 //! Sandboxes imitate the kernel's files, and not always well. A figure that cannot be true is
-//! treated as missing.
+//! treated as missing. The fields are read one by one, because `procfs` rejects all of `status` or
+//! `meminfo` if one that it expects is absent, as several are in gVisor.
 
 use std::{
     collections::BTreeMap,
@@ -69,7 +70,7 @@ pub fn field(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
 }
 
 /// Reads a field that is given in KiB.
-fn bytes(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
+pub fn bytes(read: Read<'_>, file: &str, name: &str) -> Option<u64> {
     field(read, file, name)?.checked_mul(1024)
 }
 

@@ -6,7 +6,7 @@ use crate::{
     grpc::{Keep, Method, framed, open_targets},
     launch::{Ports, Program, Server, members::MutualTls, read_once},
     load::{Filling, KeySpace, Source, Values},
-    probe::procfs,
+    probe::resources,
     report::{
         emit,
         figures::{Better, Figures},
@@ -127,7 +127,7 @@ pub(crate) async fn restart(
     figures.push_ms("restart to read, ms", server.restart().await?);
     figures.push_ms("CPU until read, ms", server.cpu_time()?);
     let read =
-        procfs::read_bytes(server.pid()).context("failed to read the server's I/O counters")?;
+        resources::read_bytes(server.pid()).context("failed to read the server's I/O counters")?;
     figures.push("read at start, MiB", read as f64 / (1024.0 * 1024.0), Better::Lower);
     figures.push_mib("RSS at first read, MiB", server.memory()?.rss_kib);
     tokio::time::sleep(fill.rest).await;
@@ -198,7 +198,7 @@ pub(crate) async fn reconnect(
     let killed = Instant::now();
     server.kill()?;
     server.restart().await?;
-    let own_cpu = || procfs::cpu_time(std::process::id()).context("failed to read the CPU time");
+    let own_cpu = || resources::cpu_time(std::process::id()).context("failed to read the CPU time");
     let serving = Instant::now();
     let theirs = server.cpu_time()?;
     let ours = own_cpu()?;

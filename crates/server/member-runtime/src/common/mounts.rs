@@ -5,17 +5,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use vfs::mounts::{self, MountInfo, unescape};
+
 /// The file systems that container runtimes build a container's root directory with.
 const LAYERED: [&str; 3] = ["overlay", "fuse.fuse-overlayfs", "aufs"];
 
 /// Returns a sentence that says why files under `path` will not last. If the data directory will
 /// not last either, the member is a temporary one, and nothing is reported.
 pub(crate) fn risk(path: &Path, data_dir: &Path) -> Option<String> {
-    let read = |file| String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
-    let mountinfo = read("/proc/self/mountinfo");
-    let fstab = read("/etc/fstab");
+    let fstab = fs::read("/etc/fstab").unwrap_or_default();
+    let fstab = &String::from_utf8_lossy(&fstab);
     // On a host, process 1 is the init system.
-    let mounts = Mounts { mountinfo: &mountinfo, fstab: &fstab, is_init: std::process::id() == 1 };
+    let mounts = Mounts { mounted: mounts::current(), fstab, is_init: std::process::id() == 1 };
     mounts.risk(&resolved(path), &resolved(data_dir))
 }
 
@@ -29,7 +30,7 @@ fn resolved(path: &Path) -> PathBuf {
 }
 
 struct Mounts<'a> {
-    mountinfo: &'a str,
+    mounted: Vec<MountInfo>,
     fstab: &'a str,
     is_init: bool,
 }
@@ -41,14 +42,9 @@ impl Mounts<'_> {
     }
 
     fn weakness(&self, path: &Path) -> Option<String> {
-        let mounts = self.mountinfo.lines().filter_map(|line| {
-            let (mount, file_system) = line.split_once(" - ")?;
-            let mut fields = mount.split(' ').skip(3);
-            Some((fields.next()?, unescape(fields.next()?), file_system.split(' ').next()?))
-        });
-        // Of several mounts at one point, the last is visible.
-        let above = mounts.filter(|(_, point, _)| path.starts_with(point));
-        let (source, point, kind) = above.max_by_key(|(_, point, _)| point.components().count())?;
+        let mount = mounts::holding(&self.mounted, path)?;
+        let point = &mount.mount_point;
+        let kind = mount.fs_type.as_str();
 
         let entries = self.fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
         let mut expected = entries.filter_map(|line| line.split_whitespace().nth(1)).map(unescape);
@@ -56,9 +52,9 @@ impl Mounts<'_> {
             expected.find(|expected| path.starts_with(expected) && !point.starts_with(expected))
         {
             &format!("under {}, which /etc/fstab lists but which is not mounted", missing.display())
-        } else if source.contains("/kubernetes.io~empty-dir/") {
+        } else if mount.root.contains("/kubernetes.io~empty-dir/") {
             "on an emptyDir volume, which is deleted with the pod"
-        } else if source.contains("/systemd-private-") {
+        } else if mount.root.contains("/systemd-private-") {
             "in a directory that systemd deletes at every stop, because the unit has PrivateTmp="
         } else if point == Path::new("/") && (self.is_init || LAYERED.contains(&kind)) {
             "on the container's own file system, which is deleted with the container"
@@ -69,10 +65,6 @@ impl Mounts<'_> {
         };
         Some(why.to_owned())
     }
-}
-
-fn unescape(field: &str) -> PathBuf {
-    field.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\134", r"\").into()
 }
 
 #[cfg(test)]
@@ -109,7 +101,8 @@ nas:/etcd /mnt/nas/ nfs
             ("overlay", true, "/srv/backup", "/demo.etcd", None),
         ] {
             let mountinfo = &format!("1 0 0:1 / / rw - {root} root rw{VOLUMES}");
-            let mounts = Mounts { mountinfo, fstab: FSTAB, is_init };
+            let mounts =
+                Mounts { mounted: mounts::parse(mountinfo.as_bytes()), fstab: FSTAB, is_init };
             let risk = mounts.risk(Path::new(path), Path::new(data_dir));
             assert_eq!(risk.is_some(), expected.is_some(), "{path}: {risk:?}");
             assert!(risk.unwrap_or_default().contains(expected.unwrap_or_default()), "{path}");

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
 use parking_lot::Mutex;
 use rustix::fs::StatVfs;
+use vfs::mounts::{self, MountInfo};
 
 /// The most blocks that ext4 keeps for its own metadata. It reports them as free, but not even root
 /// can use them.
@@ -43,7 +44,7 @@ fn may_use_reserve(path: &Path) -> Option<bool> {
             return None;
         }
         let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
-        reserved_for(&read("/proc/self/mountinfo")?, &device)
+        reserved_for(&mounts::current(), &device)
     }))?;
     // The last ID is the one for files. It differs from the others while root repairs a user's data
     // dir.
@@ -54,14 +55,12 @@ fn may_use_reserve(path: &Path) -> Option<bool> {
 
 /// Returns the user who may write to the reserved blocks of a device, if it holds ext2, ext3 or
 /// ext4.
-fn reserved_for(mountinfo: &str, device: &str) -> Option<u32> {
-    let mount = mountinfo.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
-    let (kind, rest) = mount.split_once(" - ")?.1.split_once(' ')?;
-    if !matches!(kind, "ext2" | "ext3" | "ext4") {
+fn reserved_for(mounts: &[MountInfo], device: &str) -> Option<u32> {
+    let mount = mounts.iter().find(|mount| mount.majmin == device)?;
+    if !matches!(&*mount.fs_type, "ext2" | "ext3" | "ext4") {
         return None;
     }
-    let user = rest.split([' ', ',']).find_map(|option| option.strip_prefix("resuid="));
-    user.unwrap_or("0").parse().ok()
+    mount.super_options.get("resuid").map_or(Some(0), |user| user.as_ref()?.parse().ok())
 }
 
 #[cfg(test)]
@@ -94,6 +93,7 @@ mod tests {
         let mounts = "21 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw,discard\n\
                       22 21 8:2 / /a rw - ext4 /dev/sda2 rw,resuid=65534,resgid=65534\n\
                       23 21 8:3 / /b rw - btrfs /dev/sda3 rw\n";
+        let mounts = &mounts::parse(mounts.as_bytes());
         let users = ["8:1", "8:2", "8:3", "8:4"].map(|device| reserved_for(mounts, device));
         assert_eq!(users, [Some(0), Some(65534), None, None]);
     }

@@ -1,13 +1,15 @@
 //! Describes the machine that a comparison runs on, and waits for it to become idle. Other
 //! processes are the largest source of error in a comparison.
 
-use crate::probe::procfs;
+use crate::probe::resources;
+use procfs::{CpuInfo, Current, Meminfo};
 use std::{
     fs,
     path::Path,
     time::{Duration, Instant},
 };
 use tokio::time::sleep;
+use vfs::mounts;
 
 /// The machine counts as idle if fewer cores than this are busy during one sample.
 const QUIET_CORES: f64 = 0.15;
@@ -16,31 +18,18 @@ const SAMPLE: Duration = Duration::from_millis(500);
 /// Returns the CPU, the memory, the kernel and the file system of `dir`, omitting any that cannot
 /// be read.
 pub(crate) fn describe(dir: &Path) -> String {
-    let cpu = fs::read_to_string("/proc/cpuinfo").ok().and_then(|text| {
-        let line = text.lines().find(|line| line.starts_with("model name"))?;
-        Some(line.split_once(':')?.1.trim().to_owned())
-    });
-    let memory = fs::read_to_string("/proc/meminfo").ok().and_then(|text| {
-        let kib: u64 = text.lines().next()?.split_ascii_whitespace().nth(1)?.parse().ok()?;
-        Some(format!("{} GiB of memory", kib.div_ceil(1 << 20)))
-    });
+    let cpu = CpuInfo::current().ok().and_then(|cpus| cpus.model_name(0).map(str::to_owned));
+    let memory = Meminfo::current().ok().map(|memory| memory.mem_total.div_ceil(1 << 30));
+    let memory = memory.map(|gib| format!("{gib} GiB of memory"));
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").ok();
     let kernel = kernel.map(|release| format!("Linux {}", release.trim()));
     let parts = [cpu, memory, kernel, file_system(dir)];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the type of the file system with the longest mount point that contains `dir`.
+/// Returns the type of the file system that holds `dir`.
 fn file_system(dir: &Path) -> Option<String> {
-    let dir = dir.canonicalize().ok()?;
-    let mounts = fs::read_to_string("/proc/mounts").ok()?;
-    let mounts = mounts.lines().filter_map(|line| {
-        let mut words = line.split_ascii_whitespace();
-        let point = words.nth(1)?;
-        let kind = words.next()?;
-        dir.starts_with(point).then(|| (point.len(), kind.to_owned()))
-    });
-    mounts.max_by_key(|(len, _)| *len).map(|(_, kind)| kind)
+    Some(mounts::holding(&mounts::current(), &dir.canonicalize().ok()?)?.fs_type.clone())
 }
 
 /// Waits until the machine is idle. Returns `false` if it is still busy after `max_wait`.
@@ -59,9 +48,9 @@ async fn wait_for(condition: impl AsyncFn() -> bool, max_wait: Duration) -> bool
 }
 
 async fn is_quiet() -> bool {
-    let Some(before) = procfs::machine_time() else { return true };
+    let Some(before) = resources::machine_time() else { return true };
     sleep(SAMPLE).await;
-    let Some(after) = procfs::machine_time() else { return true };
+    let Some(after) = resources::machine_time() else { return true };
     after.saturating_sub(before).as_secs_f64() < QUIET_CORES * SAMPLE.as_secs_f64()
 }
 

@@ -11,7 +11,7 @@ use crate::{
     args::compare::HostArgs,
     grpc::{Channel, Endpoint, Method, Target},
     load::Timer,
-    probe::procfs::{self, Memory},
+    probe::resources::{self, Memory},
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use api::etcdserverpb::{PutRequest, RangeRequest};
@@ -233,11 +233,11 @@ impl Server {
     }
 
     pub(crate) fn cpu_time(&self) -> Result<Duration> {
-        procfs::cpu_time(self.pid()).context("failed to read the server's CPU time")
+        resources::cpu_time(self.pid()).context("failed to read the server's CPU time")
     }
 
     pub(crate) fn memory(&self) -> Result<Memory> {
-        procfs::memory(self.pid()).context("failed to read the server's memory usage")
+        resources::memory(self.pid()).context("failed to read the server's memory usage")
     }
 
     /// Waits until a linearizable read succeeds, and returns the time since the start.

@@ -7,21 +7,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use procfs::DiskStat;
+use rustix::fs::makedev;
+
 /// `/proc/diskstats` counts sectors of this size, regardless of the device.
 const SECTOR_BYTES: u64 = 512;
-
-/// A disk or a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Device {
-    major: u32,
-    minor: u32,
-}
 
 /// The devices of some servers' WALs and backends.
 #[derive(Clone, Debug)]
 pub(crate) struct Disks {
-    /// Each device with the root of its file system.
-    devices: Vec<(Device, PathBuf)>,
+    /// Each device's number with the root of its file system.
+    devices: Vec<(u64, PathBuf)>,
     /// Whether a device holds other files too, so that other processes may write to it.
     pub(crate) shared: bool,
 }
@@ -44,9 +40,8 @@ impl Disks {
         for (id, files) in &files {
             let on_device = |path: &&Path| path.metadata().is_ok_and(|found| found.dev() == *id);
             let root = files[0].ancestors().skip(1).take_while(on_device).last()?;
-            let device = Device { major: rustix::fs::major(*id), minor: rustix::fs::minor(*id) };
             disks.shared |= !holds_only(root, files);
-            disks.devices.push((device, root.to_owned()));
+            disks.devices.push((*id, root.to_owned()));
         }
         (!files.is_empty()).then_some(disks)
     }
@@ -57,8 +52,8 @@ impl Disks {
         for (_, root) in &self.devices {
             rustix::fs::syncfs(File::open(root).ok()?).ok()?;
         }
-        let text = fs::read_to_string("/proc/diskstats").ok()?;
-        self.devices.iter().map(|(device, _)| parse(&text, *device)).sum()
+        let disks = procfs::diskstats().ok()?;
+        self.devices.iter().map(|(device, _)| written(&disks, *device)).sum()
     }
 }
 
@@ -80,18 +75,9 @@ fn holds_only(root: &Path, files: &[PathBuf]) -> bool {
     fs::read_dir(root).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_known)))
 }
 
-fn parse(text: &str, device: Device) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let mut fields = line.split_ascii_whitespace();
-        let major: u32 = fields.next()?.parse().ok()?;
-        let minor: u32 = fields.next()?.parse().ok()?;
-        if (Device { major, minor }) != device {
-            return None;
-        }
-        // After the name: reads, merged, sectors, ms; writes, merged, sectors.
-        let sectors: u64 = fields.nth(7)?.parse().ok()?;
-        Some(sectors * SECTOR_BYTES)
-    })
+fn written(disks: &[DiskStat], device: u64) -> Option<u64> {
+    let number = |disk: &DiskStat| makedev(disk.major.cast_unsigned(), disk.minor.cast_unsigned());
+    Some(disks.iter().find(|disk| number(disk) == device)?.sectors_written * SECTOR_BYTES)
 }
 
 #[cfg(test)]
@@ -103,10 +89,10 @@ mod tests {
 
     #[test]
     fn reads_the_sectors_of_one_device() {
-        assert_eq!(parse(TEXT, Device { major: 253, minor: 0 }), Some(905_462_616 * 512));
-        assert_eq!(parse(TEXT, Device { major: 7, minor: 0 }), Some(7 * 512));
-        assert_eq!(parse(TEXT, Device { major: 8, minor: 0 }), None);
-        assert_eq!(parse("8 0 sda 1 2", Device { major: 8, minor: 0 }), None);
+        let disks = Vec::from_iter(TEXT.lines().map(|it| DiskStat::from_line(it).expect("valid")));
+        assert_eq!(written(&disks, makedev(253, 0)), Some(905_462_616 * 512));
+        assert_eq!(written(&disks, makedev(7, 0)), Some(7 * 512));
+        assert_eq!(written(&disks, makedev(8, 0)), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 pub(crate) mod disk;
 pub(crate) mod metrics;
-pub(crate) mod procfs;
+pub(crate) mod resources;
 pub(crate) mod threads;
 
 use crate::{
@@ -15,8 +15,8 @@ use crate::{
 };
 use api::etcdserverpb::{StatusRequest, StatusResponse};
 use disk::Disks;
-use procfs::Memory;
 use prost::Message as _;
+use resources::Memory;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use threads::{MemberCosts, Role, Threads};
@@ -94,7 +94,7 @@ impl Probe {
         let disk_bytes = self.disks.as_ref().and_then(Disks::written);
         for pid in &self.pids {
             // Without permission for this, the peak is that since the process started.
-            let _allowed = procfs::reset_peak(*pid);
+            let _allowed = resources::reset_peak(*pid);
         }
         Reading { metrics, roles, disk_bytes, ..self.processes() }
     }
@@ -108,7 +108,7 @@ impl Probe {
     }
 
     pub(crate) fn memory(&self) -> Option<Memory> {
-        self.sum(procfs::memory)
+        self.sum(resources::memory)
     }
 
     /// Reads the metrics of the first member, unless it has only TLS.
@@ -136,11 +136,11 @@ impl Probe {
     fn processes(&self) -> Reading {
         let threads: Option<_> = self.pids.iter().map(|pid| Threads::read(*pid)).collect();
         Reading {
-            server_cpu: self.sum(procfs::cpu_time),
+            server_cpu: self.sum(resources::cpu_time),
             memory: self.memory(),
-            client_cpu: procfs::cpu_time(std::process::id()),
-            machine: procfs::machine_time(),
-            write_bytes: self.sum(procfs::write_bytes),
+            client_cpu: resources::cpu_time(std::process::id()),
+            machine: resources::machine_time(),
+            write_bytes: self.sum(resources::write_bytes),
             disk_shared: self.disks.as_ref().is_some_and(|disks| disks.shared),
             wal_sequence: self.pids.first().copied().and_then(disk::wal_sequence),
             threads: threads.unwrap_or_default(),

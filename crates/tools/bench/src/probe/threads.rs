@@ -1,9 +1,10 @@
 //! CPU time and context switches of a member, by kind of thread.
 
-use super::procfs;
+use super::resources;
 use crate::load::ratio;
+use procfs::process::Task;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// The kind under which the CPU time of threads that have exited is listed.
 const EXITED: &str = "(exited)";
@@ -23,7 +24,7 @@ struct Thread {
 #[derive(Clone, Debug)]
 pub(crate) struct Threads {
     cpu: Duration,
-    by_id: BTreeMap<u32, Thread>,
+    by_id: BTreeMap<i32, Thread>,
 }
 
 /// The Raft role of a member throughout a measurement.
@@ -82,16 +83,9 @@ impl MemberCosts {
 
 impl Threads {
     pub(crate) fn read(pid: u32) -> Option<Self> {
-        let tasks = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
-        let by_id: BTreeMap<_, _> = tasks
-            .filter_map(|task| {
-                let task = task.ok()?;
-                let read = |file| fs::read_to_string(task.path().join(file)).ok();
-                let id = task.file_name().to_str()?.parse().ok()?;
-                Some((id, parse(&read("status")?, &read("schedstat")?)?))
-            })
-            .collect();
-        let cpu = procfs::cpu_time(pid)?;
+        let tasks = resources::process(pid)?.tasks().ok()?.flatten();
+        let by_id = BTreeMap::from_iter(tasks.filter_map(|task| Some((task.tid, usage(&task)?))));
+        let cpu = resources::cpu_time(pid)?;
         (!by_id.is_empty()).then_some(Self { cpu, by_id })
     }
 
@@ -125,13 +119,13 @@ impl Threads {
     }
 }
 
-fn parse(status: &str, schedstat: &str) -> Option<Thread> {
-    let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+fn usage(task: &Task) -> Option<Thread> {
+    let status = task.status().ok()?;
     Some(Thread {
-        name: field("Name:")?.to_owned(),
-        cpu: Duration::from_nanos(schedstat.split_ascii_whitespace().next()?.parse().ok()?),
-        voluntary: field("voluntary_ctxt_switches:")?.parse().ok()?,
-        involuntary: field("nonvoluntary_ctxt_switches:")?.parse().ok()?,
+        name: status.name,
+        cpu: Duration::from_nanos(task.schedstat().ok()?.sum_exec_runtime),
+        voluntary: status.voluntary_ctxt_switches?,
+        involuntary: status.nonvoluntary_ctxt_switches?,
     })
 }
 
@@ -139,14 +133,19 @@ fn parse(status: &str, schedstat: &str) -> Option<Thread> {
 mod tests {
     use super::*;
 
-    fn reading(seconds: u64, threads: &[(u32, &str, u64, u64)]) -> Threads {
-        let thread = |&(id, name, seconds, sleeps): &(u32, &str, u64, u64)| {
-            let status = format!(
-                "Name:\t{name}\nvoluntary_ctxt_switches:\t{sleeps}\nnonvoluntary_ctxt_switches:\t1\n"
-            );
-            (id, parse(&status, &format!("{seconds}000000000 5 6\n")).expect("valid"))
+    fn reading(seconds: u64, threads: &[(i32, &str, u64, u64)]) -> Threads {
+        let thread = |&(id, name, seconds, voluntary): &(i32, &str, u64, u64)| {
+            let cpu = Duration::from_secs(seconds);
+            (id, Thread { name: name.to_owned(), cpu, voluntary, involuntary: 1 })
         };
         Threads { cpu: Duration::from_secs(seconds), by_id: threads.iter().map(thread).collect() }
+    }
+
+    #[test]
+    fn the_threads_of_this_process_are_read() {
+        let pid = std::process::id();
+        let threads = Threads::read(pid).expect("readable");
+        assert!(!threads.by_id[&pid.cast_signed()].name.is_empty());
     }
 
     #[test]

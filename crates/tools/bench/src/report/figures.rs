@@ -3,7 +3,7 @@
 use crate::{
     probe::{
         Costs,
-        procfs::Memory,
+        resources::Memory,
         threads::{KindCosts, MemberCosts, Role},
     },
     report::Report,

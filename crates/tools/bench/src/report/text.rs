@@ -2,7 +2,7 @@
 
 use crate::{
     load::{Outcome, Summary},
-    probe::{Costs, procfs::Memory, threads::MemberCosts},
+    probe::{Costs, resources::Memory, threads::MemberCosts},
     report::Report,
 };
 use std::fmt::Write as _;

@@ -4,7 +4,7 @@
 use crate::{
     args::{MvccArgs, MvccCommand},
     load::{KeySpace, Recorder},
-    probe::procfs,
+    probe::resources,
     report::{
         emit,
         figures::{Better, Figures},
@@ -47,7 +47,7 @@ pub(crate) fn run(command: &MvccCommand) -> Result<()> {
         MvccCommand::Delete(_) => bench.delete(&mut figures)?,
         MvccCommand::Range(_) => bench.range(&mut figures)?,
     }
-    let memory = procfs::memory(std::process::id())
+    let memory = resources::memory(std::process::id())
         .context("failed to read the memory usage of this process")?;
     figures.push_memory(&memory);
     emit(&figures, &table::single(name, &figures), args.json.as_deref())
@@ -112,7 +112,8 @@ impl Bench<'_> {
     ) -> Result<()> {
         let window = &Window::new();
         let pid = std::process::id();
-        let cpu = procfs::cpu_time(pid).context("failed to read the CPU time of this process")?;
+        let cpu =
+            resources::cpu_time(pid).context("failed to read the CPU time of this process")?;
         let begun = Instant::now();
         let mut recorder = Recorder::new(begun);
         for _ in 0..self.args.total.div_ceil(self.args.txn_ops) {
@@ -131,7 +132,7 @@ impl Bench<'_> {
         }
         self.commit(window)?;
         let seconds = begun.elapsed().as_secs_f64();
-        let cpu = procfs::cpu_time(pid).map_or(0.0, |now| (now - cpu).as_secs_f64());
+        let cpu = resources::cpu_time(pid).map_or(0.0, |now| (now - cpu).as_secs_f64());
         let latency = recorder.latencies.summary();
         let total = self.args.total as f64;
         figures.push(&format!("{name}, ops/s"), total / seconds, Better::Higher);

@@ -7,6 +7,7 @@ use std::{
     fs,
 };
 
+use procfs::process::Process;
 use rustix::process::{Resource, getrlimit};
 
 /// Metrics in the Prometheus text format.
@@ -49,20 +50,14 @@ fn descriptors(page: &mut Page) {
 }
 
 fn times_and_memory(page: &mut Page) {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The process name, which is in parentheses, may contain spaces.
-    let fields: Vec<&str> =
-        stat.rsplit_once(')').map_or(vec![], |(_, rest)| rest.split_whitespace().collect());
-    // Fields are numbered as in proc(5), where the first one after the name is 3.
-    let field = |number: usize| fields.get(number - 3).and_then(|value| value.parse::<f64>().ok());
-
-    let ticks = rustix::param::clock_ticks_per_second() as f64;
-    let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / ticks);
+    let stat = Process::myself().and_then(|process| process.stat()).ok();
+    let stat = stat.as_ref();
+    let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
+    let cpu = stat.map(|stat| seconds(stat.utime + stat.stime));
     page.add("process_cpu_seconds_total", "counter", "User and system CPU time used.", cpu);
 
-    let booted = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let booted = booted.lines().find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok());
-    let start = booted.zip(field(22)).map(|(booted, start)| booted + start / ticks);
+    let booted = procfs::boot_time_secs().ok();
+    let start = booted.zip(stat).map(|(booted, stat)| booted as f64 + seconds(stat.starttime));
     page.add(
         "process_start_time_seconds",
         "gauge",
@@ -70,7 +65,8 @@ fn times_and_memory(page: &mut Page) {
         start,
     );
 
-    page.add("process_virtual_memory_bytes", "gauge", "Virtual memory size.", field(23));
+    let size = stat.map(|stat| stat.vsize);
+    page.add("process_virtual_memory_bytes", "gauge", "Virtual memory size.", size);
     let most = getrlimit(Resource::As).current;
     let most = Some(most.map_or("1.8446744073709552e+19".to_owned(), |most| most.to_string()));
     page.add(
@@ -80,8 +76,7 @@ fn times_and_memory(page: &mut Page) {
         most,
     );
 
-    let page_bytes = rustix::param::page_size() as f64;
-    let resident = field(24).map(|pages| pages * page_bytes);
+    let resident = stat.map(|stat| stat.rss.saturating_mul(procfs::page_size()));
     page.add(
         "process_resident_memory_bytes",
         "gauge",
@@ -89,7 +84,8 @@ fn times_and_memory(page: &mut Page) {
         resident,
     );
 
-    page.add("go_threads", "gauge", "Operating system threads of the process.", field(20));
+    let threads = stat.map(|stat| stat.num_threads);
+    page.add("go_threads", "gauge", "Operating system threads of the process.", threads);
 }
 
 /// Adds the IP traffic of this network namespace, as Go's exporter does.

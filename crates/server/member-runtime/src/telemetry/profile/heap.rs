@@ -1,8 +1,6 @@
 //! The heap profile. Allocations are not sampled, so it has no call stacks. It shows the parts of
 //! memory that the allocator, the kernel and the member can measure.
 
-use std::fs;
-
 use crate::telemetry::profile::{
     format::Profile,
     memory::{Memory, status_bytes},
@@ -22,14 +20,12 @@ fn parts(known: HeapPart) -> [(&'static str, i64, i64); 5] {
     let memory = Memory::now();
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let known_bytes = known.bytes as u64;
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let of = |name| bytes(status_bytes(&status, name).unwrap_or(0));
     [
         (known.name, known.objects as i64, bytes(known_bytes)),
         ("heap.other_allocations", 1, bytes(memory.in_use.saturating_sub(known_bytes))),
         ("private.not_allocated", 0, bytes(memory.idle())),
-        ("mapped_files.resident", 0, of("RssFile")),
-        ("stacks", 0, of("VmStk")),
+        ("mapped_files.resident", 0, bytes(status_bytes("RssFile:"))),
+        ("stacks", 0, bytes(status_bytes("VmStk:"))),
     ]
 }
 

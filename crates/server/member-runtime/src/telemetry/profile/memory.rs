@@ -4,7 +4,7 @@
 //! can report how much memory it retains, because mimalloc does not subtract what it has returned
 //! to the kernel. That figure therefore comes from `/proc`.
 
-use std::{fs, sync::OnceLock};
+use std::sync::OnceLock;
 
 /// Returns the bytes in use according to the program's allocator.
 static COUNT: OnceLock<fn() -> u64> = OnceLock::new();
@@ -26,9 +26,7 @@ impl Memory {
 
     pub fn now() -> Memory {
         let counted = COUNT.get().map_or(0, |count| count());
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let private = status_bytes(&status, "RssAnon").unwrap_or_default();
-        Memory { in_use: counted + allocated_by_libc(), private }
+        Memory { in_use: counted + allocated_by_libc(), private: status_bytes("RssAnon:") }
     }
 
     /// Returns the resident anonymous memory that no allocation uses.
@@ -37,11 +35,9 @@ impl Memory {
     }
 }
 
-/// Returns a field of `/proc/self/status`, in bytes.
-pub(crate) fn status_bytes(status: &str, name: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    let kilobytes: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
-    kilobytes.checked_mul(1024)
+/// Returns a field of `/proc/self/status` in bytes, or 0 if it is missing.
+pub(crate) fn status_bytes(name: &str) -> u64 {
+    vfs::memory::bytes(&vfs::memory::read, "/proc/self/status", name).unwrap_or(0)
 }
 
 #[cfg(target_env = "gnu")]
@@ -59,16 +55,6 @@ fn allocated_by_libc() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn bytes_are_read_from_the_status_of_a_process() {
-        let status = "VmPeak:\t 1 kB\nRssFile:\t      1200 kB\nThreads:\t3\n";
-        assert_eq!(status_bytes(status, "RssFile"), Some(1200 * 1024));
-        assert_eq!(status_bytes(status, "Threads"), None);
-        assert_eq!(status_bytes(status, "Rss"), None);
-        assert_eq!(status_bytes("VmStk: 0 kB", "VmStk"), Some(0));
-        assert_eq!(status_bytes("VmStk: 18446744073709551615 kB", "VmStk"), None);
-    }
 
     #[test]
     fn memory_beyond_what_is_allocated_is_idle() {

@@ -1,6 +1,8 @@
 //! Resolves code addresses to function names and memory mappings.
 
-use std::{ffi::c_void, fs};
+use std::ffi::c_void;
+
+use procfs::process::{MMPermissions, MMapPath, Process};
 
 use crate::telemetry::profile::format::{Mapping, Profile, Symbol};
 
@@ -28,31 +30,22 @@ pub(crate) fn name_of(address: u64) -> Option<String> {
 
 /// Adds the parts of the address space that hold code.
 pub(crate) fn add_mappings(profile: &mut Profile) {
-    let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    for line in maps.lines() {
-        if let Some((mut mapping, file)) = mapping(line) {
-            mapping.id = profile.encoded.mapping.len() as u64 + 1;
-            mapping.filename = profile.string(file);
-            profile.encoded.mapping.push(mapping);
-        }
+    let maps = Process::myself().and_then(|process| process.maps()).into_iter().flatten();
+    for map in maps.filter(|map| map.perms.contains(MMPermissions::EXECUTE)) {
+        let filename = profile.string(&match map.pathname {
+            MMapPath::Path(file) => file.display().to_string(),
+            MMapPath::Vdso => "[vdso]".to_owned(),
+            _ => String::new(),
+        });
+        profile.encoded.mapping.push(Mapping {
+            id: profile.encoded.mapping.len() as u64 + 1,
+            memory_start: map.address.0,
+            memory_limit: map.address.1,
+            file_offset: map.offset,
+            filename,
+            ..Mapping::default()
+        });
     }
-}
-
-/// Parses an executable mapping from `/proc/self/maps`. The fields are start-end, permissions,
-/// offset, device, inode and file.
-fn mapping(line: &str) -> Option<(Mapping, &str)> {
-    let mut fields = line.split_ascii_whitespace();
-    let (start, end) = fields.next()?.split_once('-')?;
-    let executable = fields.next()?.contains('x');
-    let hex = |text: &str| u64::from_str_radix(text, 16).ok();
-    let mapping = Mapping {
-        memory_start: hex(start)?,
-        memory_limit: hex(end)?,
-        file_offset: hex(fields.next()?)?,
-        ..Mapping::default()
-    };
-    let file = fields.nth(2).unwrap_or_default();
-    executable.then_some((mapping, file))
 }
 
 #[cfg(test)]
@@ -70,14 +63,19 @@ mod tests {
 
     #[test]
     fn mappings_of_code_are_found() {
-        let line = "55d0a000-55d0b000 r-xp 00002000 fe:01 42       /usr/bin/x";
-        let (mapping, file) = mapping(line).unwrap();
-        assert_eq!((mapping.memory_start, mapping.memory_limit), (0x55d0_a000, 0x55d0_b000));
-        assert_eq!((mapping.file_offset, file), (0x2000, "/usr/bin/x"));
-        assert!(super::mapping("55d0a000-55d0b000 rw-p 00002000 fe:01 42 /x").is_none());
-        assert!(super::mapping("").is_none());
         let mut profile = Profile::new(&[("samples", "count")]);
         add_mappings(&mut profile);
-        assert!(!profile.encoded.mapping.is_empty());
+        let file_at = |address: u64| {
+            let mut mappings = profile.encoded.mapping.iter();
+            mappings
+                .find(|it| (it.memory_start..it.memory_limit).contains(&address))
+                .map(|it| it.filename)
+        };
+        let code = file_at(symbols as *const () as usize as u64);
+        let data = file_at(&raw const profile as usize as u64);
+
+        let program = std::env::current_exe().unwrap();
+        assert_eq!(code, Some(profile.string(program.to_str().unwrap())));
+        assert_eq!(data, None);
     }
 }

@@ -2,32 +2,14 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, fs};
 
+use procfs::process::{Process, Stat};
+
 use crate::telemetry::profile::format::Profile;
 
-/// A thread as `/proc` shows it.
-struct Thread {
-    id: u32,
-    name: String,
-    /// `R` for running, `S` for sleeping, or `D` for waiting on a disk.
-    state: char,
-    /// The kernel function in which it waits.
-    waits_in: String,
-}
-
-fn all() -> Vec<Thread> {
-    let entries = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    let mut threads: Vec<Thread> = entries
-        .filter_map(|entry| {
-            let id = entry.file_name().to_str()?.parse().ok()?;
-            let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
-            let (before, after) = stat.rsplit_once(')')?;
-            let name = before.split_once('(')?.1.to_owned();
-            let state = after.trim_start().chars().next()?;
-            let waits_in = fs::read_to_string(entry.path().join("wchan")).unwrap_or_default();
-            Some(Thread { id, name, state, waits_in })
-        })
-        .collect();
-    threads.sort_by_key(|thread| thread.id);
+fn all() -> Vec<Stat> {
+    let tasks = Process::myself().and_then(|process| process.tasks()).into_iter().flatten();
+    let mut threads: Vec<Stat> = tasks.filter_map(|task| task.ok()?.stat().ok()).collect();
+    threads.sort_by_key(|thread| thread.pid);
     threads
 }
 
@@ -36,7 +18,7 @@ pub(crate) fn threads(kind: &str) -> Vec<u8> {
     let mut profile = Profile::new(&[(kind, "count")]);
     let mut counts: BTreeMap<String, i64> = BTreeMap::new();
     for thread in all() {
-        *counts.entry(thread.name).or_default() += 1;
+        *counts.entry(thread.comm).or_default() += 1;
     }
     for (name, count) in counts {
         profile.add_named(&name, vec![count]);
@@ -44,11 +26,14 @@ pub(crate) fn threads(kind: &str) -> Vec<u8> {
     profile.gzipped()
 }
 
-/// Lists the threads, one per line.
+/// Lists each thread with its state, such as `R` for running, `S` for sleeping or `D` for waiting
+/// on a disk, and with the kernel function in which it waits.
 pub(crate) fn list(kind: &str) -> String {
     let threads = all();
     let mut text = format!("{kind} profile: total {}\n", threads.len());
-    for Thread { id, name, state, waits_in } in threads {
+    for Stat { pid: id, comm: name, state, .. } in threads {
+        let waits_in =
+            fs::read_to_string(format!("/proc/self/task/{id}/wchan")).unwrap_or_default();
         let waits = if waits_in.is_empty() || waits_in == "0" { "-" } else { &*waits_in };
         writeln!(text, "{id} [{state}] {name} {waits}").expect("writing to a string cannot fail");
     }

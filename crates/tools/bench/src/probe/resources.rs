@@ -1,5 +1,6 @@
 //! Reads the resource usage of a process and of the machine from `/proc` (see proc(5)).
 
+use procfs::{CurrentSI, KernelStats, process::Process};
 use serde::{Deserialize, Serialize};
 use std::{fs, time::Duration};
 
@@ -47,17 +48,22 @@ pub(crate) fn cpu_time(pid: u32) -> Option<Duration> {
 
 /// Returns the bytes that process `pid` has sent to the block layer. Only its owner may read this.
 pub(crate) fn write_bytes(pid: u32) -> Option<u64> {
-    parse_io(&read(pid, "io")?, "write_bytes:")
+    Some(process(pid)?.io().ok()?.write_bytes)
 }
 
 /// Returns the bytes that process `pid` has read from the block layer, including by page faults.
 /// Only its owner may read this.
 pub(crate) fn read_bytes(pid: u32) -> Option<u64> {
-    parse_io(&read(pid, "io")?, "read_bytes:")
+    Some(process(pid)?.io().ok()?.read_bytes)
 }
 
 pub(crate) fn memory(pid: u32) -> Option<Memory> {
-    parse_memory(&read(pid, "status")?)
+    let status = process(pid)?.status().ok()?;
+    Some(Memory {
+        peak_rss_kib: status.vmhwm?,
+        rss_kib: status.vmrss?,
+        rss_anon_kib: status.rssanon?,
+    })
 }
 
 /// Resets the peak RSS of process `pid`. Only its owner may do this.
@@ -67,64 +73,20 @@ pub(crate) fn reset_peak(pid: u32) -> bool {
 
 /// Returns the time that all CPUs have been busy. Stolen time counts as busy, and iowait does not.
 pub(crate) fn machine_time() -> Option<Duration> {
-    let ticks = parse_busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
-    Some(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
+    let cpu = KernelStats::current().ok()?.total;
+    // The time of guests is included in `user` and `nice`.
+    let other: u64 = [cpu.irq, cpu.softirq, cpu.steal].into_iter().flatten().sum();
+    let ticks = cpu.user + cpu.nice + cpu.system + other;
+    Some(Duration::from_secs_f64(ticks as f64 / procfs::ticks_per_second() as f64))
 }
 
-fn read(pid: u32, file: &str) -> Option<String> {
-    fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
-}
-
-fn parse_io(io: &str, name: &str) -> Option<u64> {
-    io.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
-}
-
-fn parse_memory(status: &str) -> Option<Memory> {
-    let field = |name: &str| -> Option<u64> {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-        line.trim().strip_suffix("kB")?.trim().parse().ok()
-    };
-    Some(Memory {
-        peak_rss_kib: field("VmHWM")?,
-        rss_kib: field("VmRSS")?,
-        rss_anon_kib: field("RssAnon")?,
-    })
-}
-
-/// Adds up the ticks of the `cpu` line, except for idle (4th) and iowait (5th). Guest time is
-/// included in user time.
-fn parse_busy_ticks(stat: &str) -> Option<u64> {
-    let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
-    let ticks: Option<Vec<u64>> =
-        line.split_ascii_whitespace().take(8).map(|field| field.parse().ok()).collect();
-    let ticks = ticks?;
-    (ticks.len() >= 5).then(|| {
-        ticks.iter().enumerate().filter(|(i, _)| !matches!(i, 3 | 4)).map(|(_, t)| t).sum()
-    })
+pub(super) fn process(pid: u32) -> Option<Process> {
+    Process::new(pid.try_into().ok()?).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reads_io_and_memory() {
-        let io = "rchar: 1\nwchar: 2\nread_bytes: 3\nwrite_bytes: 4096\ncancelled_write_bytes: 5\n";
-        assert_eq!(parse_io(io, "write_bytes:"), Some(4096));
-        assert_eq!(parse_io(io, "read_bytes:"), Some(3));
-        assert_eq!(parse_io("rchar: 1\n", "read_bytes:"), None);
-        let status = "Name:\tx\nVmHWM:\t  300 kB\nVmRSS:\t  200 kB\nRssAnon:\t  100 kB\n";
-        let wanted = Memory { peak_rss_kib: 300, rss_kib: 200, rss_anon_kib: 100 };
-        assert_eq!(parse_memory(status), Some(wanted));
-        assert_eq!(parse_memory("VmHWM:\t 300 kB\n"), None);
-    }
-
-    #[test]
-    fn reads_busy_time_of_the_machine() {
-        let stat = "cpu  100 1 20 5000 300 4 5 6 50 0\ncpu0 1 1 1 1 1 1 1 1 0 0\n";
-        assert_eq!(parse_busy_ticks(stat), Some(136));
-        assert_eq!(parse_busy_ticks("cpu  1 2\n"), None);
-    }
 
     #[test]
     fn this_process_has_figures() {
