@@ -7,7 +7,6 @@ pub mod duration;
 pub mod encoding;
 pub mod error;
 pub mod escape;
-pub mod hex;
 pub mod json;
 pub mod moment;
 pub mod number;
@@ -20,3 +19,5 @@ pub mod size;
 pub mod time;
 pub mod url;
 pub mod words;
+
+pub use hex;

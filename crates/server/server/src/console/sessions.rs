@@ -53,7 +53,7 @@ impl Sessions {
                 candidates.min_by_key(|(_, session)| session.used).map(|(id, _)| id.clone());
             open.remove(&oldest.unwrap_or_default());
         }
-        let id = hex::encode(&random());
+        let id = hex::encode(random());
         open.insert(id.clone(), Session { user, token, opened: now, used: now });
         id
     }

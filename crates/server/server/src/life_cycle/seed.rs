@@ -160,7 +160,7 @@ fn founder(settings: &Settings, staged: &Staged) -> Result<Founder> {
     let mut token = [0; 16];
     aws_lc_rs::rand::fill(&mut token).expect("the system provides random bytes");
     let cluster =
-        restore::create::cluster(name, &urls.join(","), &alone, &go_text::hex::encode(&token));
+        restore::create::cluster(name, &urls.join(","), &alone, &go_text::hex::encode(token));
     let listed = InitialCluster::parse(settings.config.initial_cluster())?;
     let listed = listed.iter().flat_map(|(_, urls)| urls);
     let key_file = settings.config.backup_encryption_key();

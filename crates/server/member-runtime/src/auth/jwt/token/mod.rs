@@ -182,7 +182,7 @@ impl Jwt {
             _ => public.clone(),
         };
         let digest = digest::digest(&digest::SHA256, &public);
-        let hex: String = digest.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = go_text::hex::encode(&digest.as_ref()[..8]);
         format!("{method}, public key with the fingerprint {hex}")
     }
 
