@@ -132,42 +132,20 @@ fn bench_scale_has_every_figure_at_every_size() {
 }
 
 #[test]
-fn bench_runs_the_kubernetes_workload_profiles_the_server_and_draws_the_results() {
+fn bench_runs_the_kubernetes_workload_and_profiles_the_server() {
     let workload = "k=tls kubernetes --total 200 --initial-pods 30 --stall-timeout 2m";
-    let results = tempfile::tempdir().unwrap();
-    let json = format!("--json={}/compare.json", results.path().display());
     let dir = env!("CARGO_TARGET_TMPDIR");
     let mut words = vec!["bench", "compare", "--workloads=first-write", "--workload", workload];
     words.extend(["--rounds=1", "--warmup=0", "--profile", "--allow-tmpfs", "--dir", dir]);
     // The server's request timeout follows the election timeout, and must outlast a stalled disk.
     words.push("--server-arg=--election-timeout=30000");
-    words.extend(["--oxetcd", env!("CARGO_BIN_EXE_oxetcd"), &json]);
-
+    words.extend(["--oxetcd", env!("CARGO_BIN_EXE_oxetcd")]);
     let output = run(&words);
     let table = text(&output.stdout);
     assert!(output.status.success(), "{table}{}", text(&output.stderr));
     for figure in ["to first write", "write p99", "read p99", "watch p99", "leader switches/write"]
     {
         assert!(table.contains(figure), "{table}");
-    }
-
-    // The bars show ratios, which a run with one server lacks.
-    let file = results.path().join("compare.json");
-    let measured = std::fs::read_to_string(&file).unwrap();
-    let mut comparison: serde_json::Value = serde_json::from_str(&measured).unwrap();
-    for row in comparison["medians"].as_array_mut().unwrap() {
-        row["ratio"] = 0.5.into();
-    }
-    std::fs::write(file, comparison.to_string()).unwrap();
-
-    for (line, chart) in [
-        ("bench plot compare.json --dir=charts", "charts/k-latency.svg"),
-        ("bench page compare.json --out=page.md", "page-write.svg"),
-        ("bench page compare.json --chart=bars.svg", "bars.svg"),
-    ] {
-        let output = oxetcd().args(line.split(' ')).current_dir(&results).output().unwrap();
-        assert!(output.status.success(), "{line}: {output:?}");
-        assert!(std::fs::read_to_string(results.path().join(chart)).unwrap().starts_with("<svg"));
     }
 }
 

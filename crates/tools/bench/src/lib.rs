@@ -16,7 +16,7 @@ mod grpc;
 mod isolation;
 mod launch;
 mod load;
-mod plot;
+mod page;
 mod probe;
 mod report;
 mod scale;
@@ -72,8 +72,7 @@ async fn run(command: Command) -> Result<bool> {
             Ok(report.failure().is_none())
         }
         Command::Mvcc(command) => verbs::mvcc::run(&command).map(|()| true),
-        Command::Plot(args) => plot::run(&args).map(|()| true),
-        Command::Page(args) => plot::page::run(&args).map(|()| true),
+        Command::Page(args) => page::run(&args).map(|()| true),
         Command::Idle(args) => single::run_idle(&args).await.map(|()| true),
         Command::Restart(args) => single::run_restart(&args).await.map(|()| true),
         Command::Capacity(args) => capacity::run(&args).await.map(|()| true),

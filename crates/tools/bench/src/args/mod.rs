@@ -41,9 +41,6 @@ pub(crate) enum Command {
     /// Measure how much greedy clients delay a modest one, whether a member with limited memory
     /// survives them, and what the isolation costs.
     Isolation(compare::IsolationArgs),
-    /// Draw SVG charts from JSON reports and comparisons.
-    #[command(hide = true)]
-    Plot(PlotArgs),
     /// Generate the tables of the performance page from JSON comparisons.
     #[command(hide = true)]
     Page(PageArgs),
@@ -169,17 +166,6 @@ fn positive(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Options of `plot`.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct PlotArgs {
-    /// JSON files written by a benchmark or by `compare`.
-    #[arg(required = true)]
-    pub(crate) files: Vec<PathBuf>,
-    /// Output directory for the charts.
-    #[arg(long, default_value = ".")]
-    pub(crate) dir: PathBuf,
-}
-
 /// Options of `page`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PageArgs {
@@ -190,9 +176,6 @@ pub(crate) struct PageArgs {
     /// are printed instead.
     #[arg(long, default_value = "-")]
     pub(crate) out: PathBuf,
-    /// File for the bar chart [default: next to the Markdown file].
-    #[arg(long)]
-    pub(crate) chart: Option<PathBuf>,
 }
 
 /// The operation to benchmark.

@@ -169,16 +169,6 @@ fn background_flags_keep_their_former_names() {
 }
 
 #[test]
-fn plot_and_page_are_hidden_from_the_help_and_still_parse() {
-    let help = <Cli as clap::CommandFactory>::command().render_help().to_string();
-    assert!(help.contains("\n  compare "), "{help}");
-    for name in ["plot", "page"] {
-        assert!(!help.contains(&format!("\n  {name} ")), "{help}");
-        assert!(Cli::try_parse_from(["bench", name, "compare.json"]).is_ok(), "{name}");
-    }
-}
-
-#[test]
 fn page_writes_no_file_by_default() {
     let cli = parse("page compare.json");
     let Command::Page(args) = cli.command else { panic!("expected the command page") };

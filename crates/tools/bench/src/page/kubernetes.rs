@@ -1,6 +1,5 @@
 //! The headline of the performance page: the `kubernetes` workload at each of its rates.
 
-use super::svg::{Axis, Chart, Line, Mark};
 use crate::report::{
     KUBERNETES,
     comparison::{Comparison, Row},
@@ -9,12 +8,6 @@ use crate::report::{
 };
 use std::fmt::Write as _;
 
-/// The charts, by their latency series, with their titles.
-const CHARTS: [(&str, &str); 3] = [
-    ("write", "Latency of writes"),
-    ("read", "Latency of linearizable reads"),
-    ("watch", "Latency from a write to its watch events"),
-];
 /// The rows of the table: the label, the figure, and the factor to the label's unit.
 const ROWS: [(&str, &str, f64); 13] = [
     ("Requests/s reached", "ops/s", 1.0),
@@ -115,57 +108,8 @@ pub(super) fn section(steps: &[Step]) -> String {
     out
 }
 
-/// Draws the costs at the lowest rate as shares of etcd's, if both servers were measured.
-pub(super) fn bars(steps: &[Step]) -> Option<String> {
-    let step = steps.first()?;
-    let bar = |(label, figure, _): &(&'static str, &str, f64)| {
-        Some((label.rsplit_once(", ")?.0, step.row(figure)?.ratio?))
-    };
-    let bars: Vec<_> =
-        ROWS.iter().filter(|(_, figure, _)| !figure.contains("switches")).filter_map(bar).collect();
-    let rate = rate(step.rate);
-    let version = step.comparison.versions.last()?.rsplit(' ').next()?;
-    let title =
-        format!("Kubernetes at {rate} requests/s, as a share of etcd {version} (lower is better)");
-    (!bars.is_empty()).then(|| super::bars::draw(&title, &bars))
-}
-
 fn rate(rate: f64) -> String {
     with_commas(rate).trim_end_matches(".0").to_owned()
-}
-
-/// Returns each series with its chart of latency against load.
-pub(super) fn charts(steps: &[Step]) -> Vec<(&'static str, Chart)> {
-    let Some(first) = steps.first() else { return Vec::new() };
-    let chart = |(series, title): (&'static str, &str)| {
-        let mut lines = Vec::new();
-        let mut marks = Vec::new();
-        for server in &first.comparison.servers {
-            for quantile in ["p50", "p99"] {
-                let mut points = Vec::new();
-                for step in steps {
-                    let figure = format!("{series} {quantile}, us");
-                    let Some(us) = step.median(&figure, server) else { continue };
-                    let filled =
-                        step.median("ops/s", server).is_some_and(|o| reached(o, step.rate));
-                    points.push((step.rate, us / 1e3));
-                    marks.push(Mark { line: lines.len(), at: (step.rate, us / 1e3), filled });
-                }
-                lines.push(Line { name: format!("{server} {quantile}"), points });
-            }
-        }
-        let label = "requests per second offered (hollow points: the rate was not reached)".into();
-        let chart = Chart {
-            title: format!("{title}, under the Kubernetes workload"),
-            x: Axis { label, logarithmic: true },
-            y: Axis { label: "milliseconds".into(), logarithmic: true },
-            lines,
-            lines_per_server: 2,
-            marks,
-        };
-        (series, chart)
-    };
-    CHARTS.into_iter().map(chart).collect()
 }
 
 #[cfg(test)]
@@ -217,9 +161,6 @@ mod tests {
             text.contains("\nb did not reach 5,000") && !text.contains("\na did not"),
             "{text}"
         );
-        let (_, chart) = charts(&steps).remove(0);
         assert!(text.contains("| k5000 on b, round 1 | 0.00 | 40.0 |"), "{text}");
-        let hollow = chart.marks.iter().filter(|mark| !mark.filled).map(|mark| mark.line);
-        assert_eq!(hollow.collect::<Vec<_>>(), [2, 3]);
     }
 }
