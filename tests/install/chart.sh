@@ -11,7 +11,6 @@ say "the objects are valid"
 prints ' 0 chart.s. failed' helm lint --strict "$chart"
 cat >values <<END
 members: 5
-join: true
 tlsSecret: tls
 storage: {className: fast}
 backup: {url: "s3://backups/prod", credentialsSecret: s3, encryptionSecret: age}

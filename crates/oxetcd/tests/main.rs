@@ -15,7 +15,6 @@ mod kubeadm;
 mod layout;
 mod lost_input;
 mod mistakes;
-mod offered;
 mod offline;
 mod platform;
 mod process;

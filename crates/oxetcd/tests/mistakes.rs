@@ -3,7 +3,7 @@
 
 mod peers;
 mod present;
-pub(crate) mod scene;
+mod scene;
 mod scripts;
 
 use crate::process::{Process, await_text, poll};

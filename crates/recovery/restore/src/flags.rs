@@ -30,8 +30,7 @@ pub const KEY_FILE: Flag = Flag::new(
     "file containing the secret key that decrypts the backup",
 );
 pub const TIMELINE: Flag =
-    Flag::new("timeline", Kind::Text, "timeline to restore from, as listed by `backup ls`")
-        .others(&["history"]);
+    Flag::new("timeline", Kind::Text, "timeline to restore from, as listed by `backup ls`");
 pub const AT: Flag = Flag::new(
     "at",
     Kind::Text,

@@ -233,12 +233,27 @@ fn every_command_and_flag_has_help() {
 }
 
 #[test]
-fn earlier_names_of_backup_commands_and_flags_still_work() {
-    for (command, flag) in [("restore-keys", "timeline"), ("get-back", "history")] {
-        let line = format!("backup {command} a --at 1m --{flag} t");
+fn get_back_is_another_name_of_restore_keys() {
+    for command in ["restore-keys", "get-back"] {
+        let line = format!("backup {command} a --at 1m --timeline t");
         let parsed = check(&line, &format!("etcdctl backup {command}"), &["a"]);
         assert_eq!(parsed.flags.text("timeline"), "t");
     }
-    let parsed = check("backup verify --history=t", "etcdctl backup verify", &[]);
-    assert_eq!(parsed.flags.text("timeline"), "t");
+}
+
+#[test]
+fn global_flags_also_have_their_names_in_the_v2_tool_and_in_the_server() {
+    for (name, others) in [
+        ("endpoints", "--endpoint --peers -C"),
+        ("write-out", "--output -o"),
+        ("cert", "--cert-file"),
+        ("key", "--key-file"),
+        ("cacert", "--ca-file --trusted-ca-file"),
+        ("user", "--username -u"),
+    ] {
+        for other in others.split(' ') {
+            let parsed = check(&format!("{other}=x get k"), "etcdctl get", &["k"]);
+            assert!(parsed.flags.changed(name), "{other}");
+        }
+    }
 }

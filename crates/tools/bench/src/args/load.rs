@@ -59,40 +59,24 @@ pub(crate) struct LoadArgs {
     #[arg(skip)]
     pub(crate) metrics_endpoint: Option<Endpoint>,
     /// Background activity to run; the workload is measured once without it and once with it.
-    #[arg(long = "background", alias = "beside", value_name = "ACTIVITY", value_enum)]
+    #[arg(long = "background", value_name = "ACTIVITY", value_enum)]
     pub(crate) background: Option<Background>,
     /// Number of keys, revisions, leases or events that the background activity works on.
-    #[arg(
-        long = "background-keys",
-        alias = "beside-keys",
-        value_name = "COUNT",
-        default_value_t = 100_000
-    )]
+    #[arg(long = "background-keys", value_name = "COUNT", default_value_t = 100_000)]
     pub(crate) background_keys: u64,
     /// Size in bytes of the values written for the background activity.
     #[arg(
         long = "background-val-size",
-        alias = "beside-val-size",
         value_name = "BYTES",
         default_value_t = 256,
         value_parser = size
     )]
     pub(crate) background_val_size: usize,
     /// Number of watchers for --background catch-up.
-    #[arg(
-        long = "background-watchers",
-        alias = "beside-watchers",
-        value_name = "COUNT",
-        default_value_t = 10_000
-    )]
+    #[arg(long = "background-watchers", value_name = "COUNT", default_value_t = 10_000)]
     pub(crate) background_watchers: u64,
     /// Lease TTL in seconds for --background leases.
-    #[arg(
-        long = "background-ttl",
-        alias = "beside-ttl",
-        value_name = "SECONDS",
-        default_value_t = 5
-    )]
+    #[arg(long = "background-ttl", value_name = "SECONDS", default_value_t = 5)]
     pub(crate) background_ttl: i64,
 }
 

@@ -149,22 +149,23 @@ fn every_background_activity_is_parsed() {
 }
 
 #[test]
-fn background_flags_keep_their_former_names() {
-    for flag in ["--background", "--beside"] {
-        let put = verb(&format!(
-            "put {flag} leases {flag}-keys 1 {flag}-val-size 2 {flag}-watchers 3 {flag}-ttl 4"
-        ));
-        let load = put.load();
-        assert_eq!(load.background, Some(Background::Leases));
-        assert_eq!(
-            (
-                load.background_keys,
-                load.background_val_size,
-                load.background_watchers,
-                load.background_ttl
-            ),
-            (1, 2, 3, 4)
-        );
+fn background_flags_are_parsed() {
+    let put = verb(
+        "put --background leases --background-keys 1 --background-val-size 2 \
+         --background-watchers 3 --background-ttl 4",
+    );
+    let load = put.load();
+    assert_eq!(load.background, Some(Background::Leases));
+    assert_eq!((load.background_keys, load.background_val_size), (1, 2));
+    assert_eq!((load.background_watchers, load.background_ttl), (3, 4));
+}
+
+#[test]
+fn the_spellings_of_etcds_benchmark_are_accepted() {
+    verb("put --endpoint 127.0.0.1:1 --conns 2 --sequential-keys");
+    verb("range --consistency l");
+    for isolation in ["c", "r", "s", "ss"] {
+        verb(&format!("stm --isolation {isolation}"));
     }
 }
 

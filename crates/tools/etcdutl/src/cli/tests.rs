@@ -179,11 +179,9 @@ fn flags_are_accepted_in_any_position() {
 }
 
 #[test]
-fn history_is_an_alias_of_timeline() {
+fn an_invalid_timeline_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let from = format!("--from=file://{}", dir.path().display());
-    for flag in ["--timeline=x", "--history=x"] {
-        let (_, message) = failure(&["restore", &from, "--dry-run", flag]);
-        assert!(message.contains("\"x\" is not a valid timeline name"), "{flag}: {message}");
-    }
+    let (_, message) = failure(&["restore", &from, "--dry-run", "--timeline=x"]);
+    assert!(message.contains("\"x\" is not a valid timeline name"), "{message}");
 }
