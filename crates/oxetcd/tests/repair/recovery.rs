@@ -1,12 +1,10 @@
 //! Tests how `etcdutl recover` accounts for the backup and for earlier revisions, and the commands
 //! that it suggests.
 
-use std::io::{BufRead, BufReader, Write};
-
 use serde_json::{Value, json};
 
 use super::*;
-use crate::process::{ask, oxetcd};
+use crate::process::ask;
 
 /// Stops the member, and keeps a copy of its files for [`reset`], without changing their owner.
 fn keep(member: &mut Process) {
@@ -276,34 +274,6 @@ fn a_request_is_dropped_if_a_quorum_has_returned_before_it_is_carried_out() {
     assert!(survivor.log().contains("enough members have returned"), "{}", survivor.log());
     assert!(!survivor.path("data/member.before-recovery").exists());
     put(&other, "b");
-}
-
-#[test]
-fn a_running_survivor_of_an_earlier_release_is_refused_if_it_would_ignore_the_start_revision() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let peer =
-        |id: u64| json!({"id": id, "name": format!("m{id}"), "urls": [url], "is_learner": false});
-    let report = json!({
-        "cluster": 7, "member": 1, "state": "Running", "last": {"term": 2, "index": 9}, "commit": 9,
-        "applied": 9, "revision": 5, "members": [peer(1), peer(2)], "removed": [], "kubernetes": true,
-    });
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-            let _closed = write!(stream, "HTTP/1.0 200 OK\r\n\r\n{report}");
-        }
-    });
-    let run = |flags: &[&str]| {
-        let mut tool = oxetcd();
-        tool.args(["utl", "recover", "--dry-run", "--peer-urls", &url])
-            .args(flags)
-            .output()
-            .unwrap()
-    };
-    let refusal = String::from_utf8(run(&[]).stderr).unwrap();
-    assert!(refusal.contains("m1 runs a build without start revisions"), "{refusal}");
-    assert!(run(&["--bump-revision=1000"]).status.success());
 }
 
 #[test]

@@ -14,7 +14,7 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 /// What a member's process is doing. It takes part in Raft only in the first two cases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,9 +34,9 @@ pub enum Activity {
     Empty,
     /// It is empty, removed or beside an unrelated cluster, and runs with `--auto-membership`.
     Waiting,
-    /// It has no process, is starting, or does something that this build does not know.
+    /// It has no process, is starting, or does something that this release does not know.
     #[default]
-    #[serde(other, rename = "None")]
+    #[serde(other)]
     Stopped,
 }
 
@@ -53,39 +53,34 @@ impl fmt::Display for Activity {
     }
 }
 
-/// The two fields in which a report has its [`Activity`].
-#[derive(Deserialize)]
-pub(super) struct ActivityFields {
-    pub(super) state: StateField,
-    /// It counts only while the member is stopped.
-    #[serde(default)]
-    pub(super) activity: Activity,
-}
+/// Reads and writes the [`Activity`] of a report, in the fields that 0.1.0 has for it.
+pub(super) mod state {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-#[derive(Serialize, Deserialize)]
-pub(super) enum StateField {
-    Stopped,
-    Running,
-    Serving,
-}
+    use super::Activity;
 
-impl Activity {
-    pub(super) fn to_fields(self) -> ActivityFields {
-        let state = match self {
-            Activity::Running => StateField::Running,
-            Activity::InQuorum => StateField::Serving,
-            activity => return ActivityFields { state: StateField::Stopped, activity },
-        };
-        ActivityFields { state, activity: Activity::Stopped }
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "state")]
+    enum State {
+        Running,
+        Serving,
+        Stopped { activity: Activity },
     }
 
-    pub(super) fn from_fields<'de, D: Deserializer<'de>>(fields: D) -> Result<Activity, D::Error> {
-        let ActivityFields { state, activity } = ActivityFields::deserialize(fields)?;
-        Ok(match (state, activity) {
-            (StateField::Running, _) => Activity::Running,
-            (StateField::Serving, _) => Activity::InQuorum,
-            (StateField::Stopped, Activity::Running | Activity::InQuorum) => Activity::Stopped,
-            (StateField::Stopped, activity) => activity,
+    pub(crate) fn serialize<S: Serializer>(activity: &Activity, to: S) -> Result<S::Ok, S::Error> {
+        let state = match *activity {
+            Activity::Running => State::Running,
+            Activity::InQuorum => State::Serving,
+            activity => State::Stopped { activity },
+        };
+        state.serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Activity, D::Error> {
+        Ok(match State::deserialize(from)? {
+            State::Running => Activity::Running,
+            State::Serving => Activity::InQuorum,
+            State::Stopped { activity } => activity,
         })
     }
 }

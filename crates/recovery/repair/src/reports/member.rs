@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use api::ids::{ClusterId, MemberId, RaftIndex};
-use serde::{Deserialize, Serialize, Serializer, ser::SerializeMap};
+use serde::{Deserialize, Serialize};
 
-use super::{Activity, Peer, Position, Recovery, Service, Stage, condition::ActivityFields};
+use super::{Activity, Peer, Position, Recovery, Service, Stage, condition::state};
 
 /// The path on the peer port at which a member responds with its [`MemberReport`].
 pub const PATH: &str = "/oxetcd/standing";
@@ -49,7 +49,7 @@ pub struct Confirmation {
 }
 
 /// The report of one member. The cluster and member IDs of a member without data are 0.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
     pub cluster: ClusterId,
     pub member: MemberId,
@@ -68,55 +68,37 @@ pub struct MemberReport {
     /// The first fault that was found.
     pub fault: Option<Fault>,
     /// The client URLs of the members that have started in this cluster's history.
-    #[serde(default)]
     pub client_urls: BTreeMap<MemberId, Vec<String>>,
     /// The recoveries that led to its cluster, oldest first.
-    #[serde(default)]
     pub recoveries: Vec<Recovery>,
     /// The former members that have not finished rejoining its cluster.
-    #[serde(default)]
     pub expected: Vec<Peer>,
     /// Whether it has keys below `/registry/`, where Kubernetes keeps its objects.
-    #[serde(default)]
     pub kubernetes: bool,
     /// Whether its process runs with `--self-heal`.
-    #[serde(default)]
     pub self_heal: bool,
-    #[serde(flatten, deserialize_with = "Activity::from_fields")]
+    #[serde(flatten, with = "state")]
     pub activity: Activity,
     /// Why that activity makes no progress; empty if it does.
-    #[serde(default)]
     pub waiting_for: String,
-    /// Whether its process ignores the `start_revision` of a recovery order, as do exactly those
-    /// whose reports lack this field.
-    #[serde(default = "true_if_absent")]
+    /// Always false. It is sent because the `etcdutl recover` of 0.1.0 takes its absence for true.
+    #[serde(skip_deserializing)]
     pub ignores_start_revision: bool,
     /// Set while its process runs with `--auto-membership` and has no data.
-    #[serde(default)]
     pub empty: Option<Confirmation>,
-    #[serde(default)]
     pub stage: Stage,
-    #[serde(default)]
     pub service: Service,
     /// The redacted `--restore-from` that a running member's cluster was restored from.
-    #[serde(default)]
     pub restored_from: String,
     /// The `--initial-cluster` of a running member, ordered by name.
-    #[serde(default)]
     pub list: Vec<Peer>,
     /// The peer URLs in the last list that it has received from `etcdutl resize`.
-    #[serde(default)]
     pub admits: Vec<String>,
     /// Whether its process has let clients in. Unlike `service`, this outlasts an election.
-    #[serde(default)]
     pub has_served: bool,
     /// Whether a leader has shown it commits that it lacks, so that `members` may be a past state.
     #[serde(default)]
     pub is_replaying: bool,
-}
-
-fn true_if_absent() -> bool {
-    true
 }
 
 impl MemberReport {
@@ -168,52 +150,5 @@ impl MemberReport {
     /// Returns whether its cluster has replaced `cluster`, by one recovery or several.
     pub fn supersedes(&self, cluster: ClusterId) -> bool {
         self.cluster != cluster && self.removed.contains(&MemberId(cluster.0))
-    }
-}
-
-/// This is not derived, because the two fields of the activity are not adjacent.
-impl Serialize for MemberReport {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let MemberReport {
-            cluster,
-            member,
-            last,
-            commit,
-            applied,
-            revision,
-            members,
-            removed,
-            fault,
-            client_urls,
-            recoveries,
-            expected,
-            kubernetes,
-            self_heal,
-            activity,
-            waiting_for,
-            ignores_start_revision,
-            empty,
-            stage,
-            service,
-            restored_from,
-            list,
-            admits,
-            has_served,
-            is_replaying,
-        } = self;
-        let ActivityFields { state, activity } = &activity.to_fields();
-
-        let mut map = serializer.serialize_map(None)?;
-        macro_rules! write_fields {
-            ($($field:ident),*) => { $(map.serialize_entry(stringify!($field), $field)?;)* };
-        }
-        write_fields!(cluster, member, state, last, commit, applied, revision, members, removed);
-        write_fields!(fault, client_urls, recoveries, expected, kubernetes, self_heal, activity);
-        write_fields!(waiting_for, ignores_start_revision, empty, stage, service, restored_from);
-        write_fields!(list, admits, has_served);
-        if *is_replaying {
-            write_fields!(is_replaying);
-        }
-        map.end()
     }
 }

@@ -25,7 +25,7 @@ use crate::{
 pub struct Fence {
     /// The ID of that cluster.
     pub by: ClusterId,
-    /// The recoveries that led to it. Empty for etcd, and for a report without `recoveries`.
+    /// The recoveries that led to it. Empty for etcd.
     #[serde(default)]
     pub recoveries: Vec<Recovery>,
     #[serde(default)]

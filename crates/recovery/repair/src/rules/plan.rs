@@ -51,8 +51,7 @@ pub struct Order {
     pub new_member: MemberId,
     /// See [`PlanOptions::bump_revision`].
     pub bump_revision: u32,
-    /// The revision at which the new cluster starts. It takes precedence over `bump_revision`,
-    /// which is all that a survivor with [`MemberReport::ignores_start_revision`] reads.
+    /// The revision at which the new cluster starts. It takes precedence over `bump_revision`.
     #[serde(default)]
     pub start_revision: Option<i64>,
     /// Whether corrupt rows may be dropped, including any that the survivor has not found yet.

@@ -1,10 +1,10 @@
-//! Pins the JSON that members exchange and store to what the development builds with recovery
-//! records write.
+//! Pins the JSON that members exchange and store to what 0.1.0 reads and writes.
 
 use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
 
 use crate::{
-    reports::MemberReport,
+    reports::{Activity, MemberReport},
     rules::{
         fence::Fence,
         healing::{Decision, Request},
@@ -37,42 +37,52 @@ fn assert_kept<T: Serialize + DeserializeOwned>(fixture: &str) {
     assert_eq!(rewritten::<T>(fixture), expand(fixture));
 }
 
-/// Returns [`REPORT`] with another value in a field.
-fn report_with(field: &str, value: &str) -> String {
-    let (before, rest) = REPORT.split_once(&format!("\"{field}\":")).unwrap();
-    let (_, after) = rest.split_once(',').unwrap();
-    format!("{before}\"{field}\":{value},{after}")
+/// Returns [`REPORT`] with other values in these fields.
+fn report_with(fields: Value) -> Value {
+    let mut report: Value = serde_json::from_str(&expand(REPORT)).unwrap();
+    report.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    report
+}
+
+fn read(report: &Value) -> MemberReport {
+    serde_json::from_str(&report.to_string()).unwrap()
 }
 
 #[test]
-fn a_report_keeps_its_bytes_in_every_condition() {
+fn a_report_keeps_its_fields_and_their_values() {
     for (field, values) in [
-        ("state", r#""Stopped" "Running" "Serving""#),
-        ("activity", r#""Claiming" "Recovering" "Healing" "Fenced" "Empty" "Waiting""#),
-        ("stage", r#""Forming" "Sealed""#),
-        ("service", r#""Imminent" "Serving""#),
-        ("fault", r#"{"Rows":"x"} {"Files":"x"} "Alarm" "Unopened" "NoBackend""#),
+        ("activity", json!(["Claiming", "Recovering", "Healing", "Fenced", "Empty", "Waiting"])),
+        ("stage", json!(["Forming", "Sealed"])),
+        ("service", json!(["Imminent", "Serving"])),
+        ("fault", json!([{"Rows": "x"}, {"Files": "x"}, "Alarm", "Unopened", "NoBackend"])),
     ] {
-        for value in values.split(' ') {
-            assert_kept::<MemberReport>(&report_with(field, value));
+        for value in values.as_array().unwrap() {
+            let report = report_with(json!({"activity": "Healing", field: value}));
+            assert_eq!(json!(read(&report)), report);
         }
     }
 }
 
 #[test]
-fn a_report_may_lack_later_fields_and_have_unknown_ones() {
-    let first = r#"{"cluster":1,"member":2,"state":"Running","last":null,"commit":0,"applied":0,
-        "revision":0,"members":[],"removed":[],"fault":null"#;
-    let defaults = r#""client_urls":{},"recoveries":[],"expected":[],"kubernetes":false,
-        "self_heal":false,"activity":"None","waiting_for":"","ignores_start_revision":true,
-        "empty":null,"stage":"Formed","service":"None","restored_from":"","list":[],"admits":[],
-        "has_served":false}"#;
-    let read = rewritten::<MemberReport>(&format!(r#"{first},"unknown":[1]}}"#));
-    assert_eq!(read, expand(&format!("{first},{defaults}")));
-
-    for unknown in [r#""Unknown""#, r#""Running""#, r#""InQuorum""#] {
-        assert_eq!(rewritten::<MemberReport>(&report_with("activity", unknown)), expand(REPORT));
+fn the_state_of_a_report_says_whether_the_member_runs() {
+    for (state, sent, activity) in [
+        ("Running", "None", Activity::Running),
+        ("Serving", "None", Activity::InQuorum),
+        ("Stopped", "None", Activity::Stopped),
+        ("Stopped", "OfALaterRelease", Activity::Stopped),
+    ] {
+        let report = read(&report_with(json!({"state": state, "activity": sent})));
+        assert_eq!(report.activity, activity);
+        assert_eq!(json!(report)["state"], state);
+        assert_eq!(read(&json!(report)), report);
     }
+}
+
+#[test]
+fn a_report_may_omit_that_it_is_not_replaying_and_have_unknown_fields() {
+    let mut report = report_with(json!({"unknown": [1]}));
+    report.as_object_mut().unwrap().remove("is_replaying");
+    assert!(!read(&report).is_replaying);
 }
 
 #[test]

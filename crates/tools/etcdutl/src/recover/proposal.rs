@@ -1,6 +1,6 @@
 //! Combines the plan of a recovery with the comparison of the backup and the start revision.
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use repair::{
     reports::Fault,
     rules::{
@@ -56,13 +56,6 @@ impl Proposal {
 
         let now_ms = restore::now_ms();
         let start = start::decide(&seen, config.bump_revision, now_ms);
-        ensure!(
-            start.revision.is_none() || !survivor.ignores_start_revision,
-            "{} runs a build without start revisions, which cannot start above all revisions that \
-             clients may have seen, and nothing was changed: stop that member, and run this \
-             command again",
-            plan.order.survivor.label()
-        );
         Ok(Proposal { plan, backup, start, now_ms })
     }
 
