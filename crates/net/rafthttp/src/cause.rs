@@ -46,13 +46,11 @@ macro_rules! codes {
                 }
             }
 
-            /// Interprets the error that a member has reported. Its text counts only if the code is
-            /// missing, or is unknown to this version.
-            pub fn of_report(code: Code, text: &str) -> Option<Cause> {
+            /// Interprets the code that a member has reported.
+            pub fn of_code(code: Code) -> Option<Cause> {
                 match code {
                     $(Code::$code => Some(Cause::$cause $((Flaw::$flaw))?),)*
-                    Code::Other => None,
-                    Code::Unspecified => Cause::of_text(text),
+                    Code::Other | Code::Unspecified => None,
                 }
             }
         }
@@ -85,27 +83,6 @@ codes! {
     CallerNotAllowed = CallerCertificate(NotAllowed),
     CallerInvalid = CallerCertificate(Other),
 }
-
-/// Parts of the errors of members that send no code, of which the first match counts. They decide
-/// which findings the doctor reports, and leave what is wrong with a certificate to the quoted
-/// text. Those members no longer change, so a new error needs no row.
-const WITHOUT_CODE: [(&[&str], Cause); 12] = [
-    (
-        &["x509: ", "any of DNSNames", "certificate authentication failed", "certificate serial"],
-        Cause::ListenerCertificate(Flaw::Other),
-    ),
-    (&["connection refused"], Cause::Refused),
-    (&[": lookup "], Cause::Unresolved),
-    (&["listener requires TLS"], Cause::NeedsTls),
-    (&["listener does not use TLS", "does not look like a TLS handshake"], Cause::LacksTls),
-    (&["responds with 404"], Cause::NotPeerPort),
-    (&["remote error: tls", "fatal alert", "closed after the TLS handshake"], Cause::Rejected),
-    (&["cluster ID mismatch"], Cause::OtherCluster),
-    (&["to field mismatch", "another member listens"], Cause::OtherMember),
-    (&["incompatible version"], Cause::Incompatible),
-    (&["permanently removed"], Cause::Removed),
-    (&["failed to find local node"], Cause::UnknownCaller),
-];
 
 impl Cause {
     /// Interprets this member's failure to connect to a peer, or to read its response.
@@ -181,21 +158,10 @@ impl Cause {
         }
     }
 
-    fn of_text(text: &str) -> Option<Cause> {
-        let mut rows = WITHOUT_CODE.iter();
-        rows.find(|(parts, _)| parts.iter().any(|part| text.contains(part))).map(|row| row.1)
-    }
-
     /// Interprets a listener's report, if it has rejected the caller's certificate. Port scanners
     /// and health checks cause the other failed handshakes too.
-    pub fn of_rejection(code: Code, text: &str) -> Option<Cause> {
-        match Cause::of_report(code, text)? {
-            // A text does not say which side has verified the certificate.
-            Cause::ListenerCertificate(flaw) | Cause::CallerCertificate(flaw) => {
-                Some(Cause::CallerCertificate(flaw))
-            }
-            _ => None,
-        }
+    pub fn of_rejection(code: Code) -> Option<Cause> {
+        Cause::of_code(code).filter(|cause| matches!(cause, Cause::CallerCertificate(_)))
     }
 
     /// Returns whether something has responded that may well be the intended member.
@@ -215,23 +181,9 @@ mod tests {
     use super::*;
     use crate::{exchange::ExchangeError, url::PeerUrl};
 
-    /// Checks the cause that a doctor finds without a code. One that knows no codes depends on the
-    /// same words, so they must stay.
-    #[track_caller]
-    fn assert_text(error: impl ToString, cause: Cause) {
-        let coarse = match cause {
-            Cause::ListenerCertificate(_) => Cause::ListenerCertificate(Flaw::Other),
-            Cause::CallerCertificate(_) | Cause::NoCertificate => Cause::Rejected,
-            cause => cause,
-        };
-        let text = error.to_string();
-        assert_eq!(Cause::of_report(Code::Unspecified, &text), Some(coarse), "{text}");
-    }
-
     #[track_caller]
     fn assert_request(error: RequestError, cause: Cause) {
         assert_eq!(Cause::of_request(&error), Some(cause), "{error}");
-        assert_text(error, cause);
     }
 
     #[track_caller]
@@ -240,9 +192,9 @@ mod tests {
     }
 
     #[test]
-    fn a_code_decides_whatever_the_text_says() {
+    fn each_code_has_a_cause_of_its_own() {
         for code in (1..).map_while(|number| Code::try_from(number).ok()) {
-            assert_eq!(Cause::code(Cause::of_report(code, "cluster ID mismatch")), code);
+            assert_eq!(Cause::code(Cause::of_code(code)), code);
         }
     }
 
@@ -275,10 +227,8 @@ mod tests {
             (LinkError::Status(url, StatusCode::NOT_FOUND), Cause::NotPeerPort),
         ] {
             assert_eq!(Cause::of_link(&error), Some(cause));
-            assert_text(error, cause);
         }
         assert_eq!(Cause::of_link(&LinkError::TimedOut), None);
-        assert_eq!(Cause::of_text(&LinkError::TimedOut.to_string()), None);
     }
 
     #[test]
@@ -291,7 +241,6 @@ mod tests {
             (Closure::AfterHandshake(io::Error::other(alert).into()), Cause::NoCertificate),
         ] {
             assert_eq!(Cause::of_closure(&closure), cause);
-            assert_text(closure, cause);
         }
     }
 

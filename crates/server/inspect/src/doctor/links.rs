@@ -38,7 +38,7 @@ struct Reported<'v> {
 
 impl Reported<'_> {
     fn cause(self) -> Option<Cause> {
-        Cause::of_report(self.code, self.text)
+        Cause::of_code(self.code)
     }
 }
 
@@ -99,7 +99,7 @@ fn is_sender(member: &Member, rejection: &PeerError) -> bool {
 fn rejection<'v>(visits: &'v Visits, listener: u64, caller: &Member) -> Option<&'v PeerError> {
     let may_be_caller = |ip| is_at(caller, ip) || !visits.members().iter().any(|it| is_at(it, ip));
     let candidates = kept_errors(visits, listener).filter(|it| match it.peer {
-        0 => Cause::of_rejection(it.code(), &it.error).is_some() && may_be_caller(&it.address),
+        0 => Cause::of_rejection(it.code()).is_some() && may_be_caller(&it.address),
         _ => is_sender(caller, it),
     });
     candidates.min_by_key(|it| (it.peer == 0 && !is_at(caller, &it.address), it.age_ms))
@@ -247,7 +247,7 @@ fn remedy(visits: &Visits, to: &Member) -> String {
     let name = visits.name(to.id);
     let mut remedies = Vec::new();
     for (listener, caller, rejection) in rejections(visits, to) {
-        let Some(cause) = Cause::of_rejection(rejection.code(), &rejection.error) else { continue };
+        let Some(cause) = Cause::of_rejection(rejection.code()) else { continue };
         let listener = visits.name(listener);
         let ip = escape(rejection.address.as_bytes());
         // A member that cannot report its own error may share its host with the real caller.
@@ -300,7 +300,7 @@ pub(super) fn unchecked(visits: &Visits) -> Vec<Finding> {
         }
     }
     let problem = format!("the links {} were not checked", gaps.join(" and "));
-    let remedy = "both ends of a link must respond, and the one that connects must run this release of oxetcd";
+    let remedy = "both ends of a link must respond, and the one that connects must run oxetcd";
     Vec::from_iter((!gaps.is_empty()).then(|| Note.of(UNCHECKED, problem, remedy)))
 }
 

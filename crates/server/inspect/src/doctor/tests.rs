@@ -11,8 +11,8 @@ mod steps;
 use api::{
     etcdserverpb::{DowngradeInfo, Member},
     oxetcdpb::{
-        AutopilotSettings, Link, MemberSetup, Replication, SharedSetting, WaitingCompaction,
-        replication::State,
+        AutopilotSettings, Link, MemberSetup, PeerError, Replication, SharedSetting,
+        WaitingCompaction, peer_error::Code, replication::State,
     },
 };
 use go_text::quote::shell_word;
@@ -44,6 +44,19 @@ fn healthy() -> Visits {
         visit
     };
     Visits { responded: (1..=3).map(visit).collect(), ..Visits::default() }
+}
+
+/// Returns a member's error in connecting to `peer`.
+fn peer_error(peer: u64, code: Code) -> PeerError {
+    PeerError { peer, error: "any words".into(), code: code.into(), ..PeerError::default() }
+}
+
+/// Makes every new connection of a member to its peers fail.
+fn break_links(visit: &mut Visit, code: Code) {
+    for link in &mut visit.inspection.links {
+        link.error = "any words".into();
+        link.set_code(code);
+    }
 }
 
 fn setting(flag: &str, value: &str) -> SharedSetting {

@@ -1,6 +1,5 @@
 //! Tests that no destructive remedy rests on a member that merely could not be examined.
 
-use api::oxetcdpb::PeerError;
 use client::{Error, Obstacle};
 
 use super::*;
@@ -94,17 +93,15 @@ fn a_member_that_was_not_compared_comes_before_a_restore() {
 #[test]
 fn members_that_are_lost_behind_a_proxy_can_be_given_up_as_a_last_resort() {
     for (lost, command) in [(3..=3, "member remove 3"), (2..=3, "etcdutl recover")] {
-        for (obstacle, error) in [
-            (Obstacle::UnknownCa, "connection refused"),
-            (Obstacle::Refused, "closed after the TLS handshake"),
-        ] {
+        for (obstacle, code) in
+            [(Obstacle::UnknownCa, Code::Refused), (Obstacle::Refused, Code::Rejected)]
+        {
             let text = printed(|visits| {
                 visits.responded[0].serves = !lost.contains(&2);
                 visits.responded[0].inspection.replication[2].set_state(State::Silent);
                 for peer in lost.clone() {
                     block(visits, peer, obstacle.clone());
-                    let error = PeerError { peer, error: error.into(), ..Default::default() };
-                    visits.responded[0].inspection.peer_errors.push(error);
+                    visits.responded[0].inspection.peer_errors.push(peer_error(peer, code));
                 }
             });
             let (before, after) = text.split_once(IF_PROXY).expect(&text);
@@ -134,8 +131,7 @@ fn a_broken_link_is_reported_although_its_target_cannot_check_a_password() {
     for (obstacle, is_reported) in [(Obstacle::NoLeader, true), (Obstacle::Refused, false)] {
         let mut visits = healthy();
         block(&mut visits, 3, obstacle);
-        let error = PeerError { peer: 3, error: "connection refused".into(), ..Default::default() };
-        visits.responded[0].inspection.peer_errors.push(error);
+        visits.responded[0].inspection.peer_errors.push(peer_error(3, Code::Refused));
         assert_eq!(diagnose(&visits).iter().any(|it| it.code == "peer-link"), is_reported);
     }
 }

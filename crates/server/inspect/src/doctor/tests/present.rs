@@ -1,6 +1,5 @@
 //! Tests that a remedy fits the present state, and omits what is not needed or already done.
 
-use api::oxetcdpb::PeerError;
 use client::{Error, Obstacle};
 
 use super::*;
@@ -133,8 +132,7 @@ fn without_third(obstacle: Obstacle, endpoints: &[&str]) -> String {
 
     let leader = &mut visits.responded[0].inspection;
     leader.replication[2].set_state(State::Silent);
-    let error = "closed after the TLS handshake".into();
-    leader.peer_errors.push(PeerError { peer: 3, error, ..Default::default() });
+    leader.peer_errors.push(peer_error(3, Code::Rejected));
     diagnose(&visits).iter().map(Finding::line).collect()
 }
 

@@ -1,6 +1,6 @@
 //! Tests that remedies can be followed: their layout, their order, and what they require.
 
-use api::oxetcdpb::{InspectResponse, PeerError};
+use api::oxetcdpb::InspectResponse;
 use proptest::prelude::*;
 
 use super::*;
@@ -82,7 +82,7 @@ fn an_added_member_that_founded_a_cluster_joins_whichever_side_serves() {
 
 #[test]
 fn an_added_member_of_another_cluster_joins_although_it_cannot_check_a_password() {
-    let error = PeerError { peer: 4, error: "cluster ID mismatch".into(), ..Default::default() };
+    let error = peer_error(4, Code::OtherCluster);
     let mut visits = cluster(|visit| {
         visit.inspection.members.push(added(false));
         visit.inspection.peer_errors.push(error.clone());
@@ -100,7 +100,7 @@ fn members_that_all_moved_return_before_anything_needs_a_quorum() {
         let findings = diagnose(&cluster(|visit| {
             visit.serves = false;
             visit.inspection.setup.as_mut().unwrap().peer_urls = vec![url.to_owned()];
-            visit.inspection.links.iter_mut().for_each(|link| link.error = "EOF".into());
+            break_links(visit, Code::Other);
         }));
         let codes: Vec<_> = findings.iter().map(|finding| finding.code).collect();
         assert_eq!(codes, ["peer-urls", "peer-urls", "peer-urls", "no-leader"]);
@@ -113,11 +113,13 @@ fn members_that_all_moved_return_before_anything_needs_a_quorum() {
 
 #[test]
 fn a_stable_name_is_neither_replaced_first_nor_blamed_for_a_broken_link() {
-    for (error, first) in [("", "peer-urls"), ("x509: certificate has expired", "peer-link")] {
+    for (code, first) in [(None, "peer-urls"), (Some(Code::ListenerExpired), "peer-link")] {
         let mut findings = diagnose(&cluster(|visit| {
             visit.inspection.setup.as_mut().unwrap().peer_urls =
                 vec!["http://10.0.0.1:2380".into()];
-            visit.inspection.links.iter_mut().for_each(|link| link.error = error.into());
+            if let Some(code) = code {
+                break_links(visit, code);
+            }
         }));
         findings.retain(|finding| finding.code != "restart-unsafe");
         assert_eq!(findings[0].code, first);
@@ -127,15 +129,13 @@ fn a_stable_name_is_neither_replaced_first_nor_blamed_for_a_broken_link() {
 
 #[test]
 fn differing_urls_are_no_reason_to_recover_from_a_wrong_certificate() {
-    for (error, is_offered) in [
-        ("dial tcp m1:2380: lookup m1: no such host", true),
-        ("x509: certificate has expired", false),
-        ("received fatal alert: BadCertificate", false),
-    ] {
+    for (code, is_offered) in
+        [(Code::Unresolved, true), (Code::ListenerExpired, false), (Code::Rejected, false)]
+    {
         let findings = diagnose(&cluster(|visit| {
             visit.serves = false;
             visit.inspection.setup.as_mut().unwrap().peer_urls = vec!["http://pod:2380".into()];
-            visit.inspection.links.iter_mut().for_each(|link| link.error = error.into());
+            break_links(visit, code);
         }));
         assert_eq!(findings.iter().any(|it| it.remedy.contains("etcdutl recover")), is_offered);
     }
