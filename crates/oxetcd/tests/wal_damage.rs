@@ -80,6 +80,21 @@ fn a_start_reports_a_lost_block_and_keeps_the_records_behind_it() {
 }
 
 #[test]
+fn a_user_without_the_root_role_learns_of_a_lost_block_but_sees_no_details() {
+    let mut member = member_with_writes();
+    member.kill();
+    lose_block(&member);
+    member.restart();
+    member.check("ctl user add root:secret", 0, "created");
+    member.check("ctl user add guest:guest", 0, "created");
+    member.check("ctl auth enable", 0, "Enabled");
+
+    member.check("ctl doctor --user=guest:guest", 10, LOSS);
+    member.check("ctl doctor --user=guest:guest -w json", 10, r#""events":null"#);
+    member.check("ctl doctor --user=root:secret -w json", 10, r#""events":[{"#);
+}
+
+#[test]
 fn a_refusal_leaves_the_wal_and_a_received_snapshot_as_they_were() {
     let mut member = member_with_writes();
     member.terminate();

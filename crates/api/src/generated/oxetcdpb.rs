@@ -72,7 +72,7 @@ pub struct BackupStatusResponse {
     /// Everything that is wrong with the backup, most serious first.
     #[prost(message, repeated, tag = "26")]
     pub problems: ::prost::alloc::vec::Vec<BackupProblem>,
-    /// Whether there is no problem. It is unset if the member lacks `problems`.
+    /// Whether there is no problem. It is always set, because the etcdctl of 0.1.0 requires that.
     #[prost(bool, optional, tag = "27")]
     pub healthy: ::core::option::Option<bool>,
     /// The timelines under the URL that this cluster does not continue.
@@ -513,7 +513,7 @@ pub mod peer_error {
     )]
     #[repr(i32)]
     pub enum Code {
-        /// There is no error, or the member sends only its text.
+        /// There is no error.
         Unspecified = 0,
         /// The error proves no cause, as a timeout does not.
         Other = 1,
@@ -743,9 +743,6 @@ pub struct InspectResponse {
     /// The free bytes on the backend's disk.
     #[prost(uint64, optional, tag = "7")]
     pub room_bytes: ::core::option::Option<u64>,
-    /// The mean duration of WAL syncs in the last minute, or 0 if there were too few.
-    #[prost(uint64, tag = "8")]
-    pub sync_ms: u64,
     /// The member's clock.
     #[prost(uint64, tag = "9")]
     pub unix_ms: u64,
@@ -767,35 +764,20 @@ pub struct InspectResponse {
     /// The names of the members that have not rejoined since a recovery.
     #[prost(string, repeated, tag = "25")]
     pub expected: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The state of self-healing on this member, in sentences.
-    #[prost(string, repeated, tag = "26")]
-    pub repair: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The learners that replace members which heal themselves or rejoin.
     #[prost(uint64, repeated, tag = "27")]
     pub replacements: ::prost::alloc::vec::Vec<u64>,
-    /// The other clusters that were recovered from the same one, in a sentence each.
-    #[prost(string, repeated, tag = "28")]
-    pub twins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The peer URLs at which another history runs under this cluster's ID.
-    #[prost(string, repeated, tag = "29")]
-    pub forks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The requests to the backup's object storage that failed since the last success.
-    #[prost(uint64, tag = "10")]
-    pub backup_failures: u64,
     /// Everything that is wrong with the backup, most serious first.
     #[prost(message, repeated, tag = "40")]
     pub backup_problems: ::prost::alloc::vec::Vec<BackupProblem>,
     /// Whether the member's view of the backup is old enough to be compared with those of the others.
     #[prost(bool, tag = "41")]
     pub backup_is_settled: bool,
-    /// The flags that must be the same on all members. Only administrators receive this field and the next.
+    /// The flags that must be the same on all members. Only administrators receive this field.
     #[prost(message, repeated, tag = "42")]
     pub shared_settings: ::prost::alloc::vec::Vec<SharedSetting>,
-    /// Why the audit log would not outlast the member's container or machine; empty if it would.
-    #[prost(string, tag = "43")]
-    pub audit_log_risk: ::prost::alloc::string::String,
     /// The prefix quotas that are at least 80 % full, fullest first. Only administrators receive this
-    /// field and the next four.
+    /// field and the next two.
     #[prost(message, repeated, tag = "50")]
     pub full_quotas: ::prost::alloc::vec::Vec<QuotaUse>,
     /// The largest prefix, if sizes are known.
@@ -804,9 +786,6 @@ pub struct InspectResponse {
     /// The client that caused most of the recent cost, if requests were slow at the same time.
     #[prost(message, optional, tag = "52")]
     pub busy_client: ::core::option::Option<BusyClient>,
-    /// Why the audit log cannot be written; empty if it can.
-    #[prost(string, tag = "53")]
-    pub audit_error: ::prost::alloc::string::String,
     /// Absent unless the member's migration is reversible.
     #[prost(message, optional, tag = "70")]
     pub reversibility: ::core::option::Option<Reversibility>,
@@ -822,7 +801,7 @@ pub struct InspectResponse {
     /// One for each of the `link_targets` that is a peer of this member.
     #[prost(message, repeated, tag = "72")]
     pub links: ::prost::alloc::vec::Vec<Link>,
-    /// The version of oxetcd and the commit that was built. Both are empty in builds before 0.1.0.
+    /// The version of oxetcd and the commit that was built.
     #[prost(string, tag = "90")]
     pub oxetcd_version: ::prost::alloc::string::String,
     #[prost(string, tag = "91")]
@@ -834,14 +813,11 @@ pub struct InspectResponse {
     pub outcomes: ::prost::alloc::vec::Vec<RequestOutcomes>,
     #[prost(message, optional, tag = "102")]
     pub lateness: ::core::option::Option<Lateness>,
-    /// The name of a copy of a WAL segment from which a start has cut off completed writes.
-    #[prost(string, tag = "103")]
-    pub wal_loss: ::prost::alloc::string::String,
-    /// Only administrators receive this field and the next. The conditions include what `sync_ms`,
-    /// `repair`, `twins`, `forks`, `audit_log_risk`, `audit_error` and `wal_loss` report.
+    /// Only administrators receive all conditions, their evidence and the events. To others, a member
+    /// of 0.1.0 does not send this field.
     #[prost(message, optional, tag = "110")]
     pub conditions: ::core::option::Option<Conditions>,
-    /// The flags that do not have their defaults, without secrets.
+    /// The flags that do not have their defaults, without secrets. Only administrators receive them.
     #[prost(message, repeated, tag = "111")]
     pub given_settings: ::prost::alloc::vec::Vec<SharedSetting>,
 }

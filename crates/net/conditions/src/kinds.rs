@@ -40,9 +40,6 @@ impl Kind {
     }
 }
 
-/// The mean duration of WAL syncs at which [`DISK_SLOW`] begins: a default heartbeat interval.
-pub const SYNC_SLOW_MS: u64 = 100;
-
 /// Declares each kind as `NAME: "code", Level, "problem", "remedy";`, with an optional lapse in
 /// milliseconds after the remedy.
 macro_rules! kinds {

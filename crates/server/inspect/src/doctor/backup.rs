@@ -14,9 +14,6 @@ use super::{
 const UNRESTORABLE: &str = "unrestorable";
 /// The problems that a follower reports until its next listing shows that they were resolved.
 const LISTED: [&str; 4] = ["conflict", "vanished", "unencrypted", "verify"];
-/// Members without the field `backup_problems` report only a count of consecutive failures. This
-/// many are a problem, because single requests fail at every provider.
-const FAILURES: u64 = 3;
 
 /// Returns one finding for each kind of problem, from the leader if it has that problem too.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
@@ -75,21 +72,11 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
                 findings.push(finding.about(visit.id));
             }
         }
-        if inspection.backup_problems.is_empty() && inspection.backup_failures >= FAILURES {
-            let text = format!(
-                "the backup of {name} has failed {} times in a row",
-                inspection.backup_failures
-            );
-            let remedy =
-                format!("run {} to see the error", visits.etcdctl("backup status --cluster"));
-            findings.push(Warning.of("backup-fails", text, &remedy).about(visit.id));
-        }
     }
     findings
 }
 
-/// Returns whether a member is known to have a backup. A development build may lack
-/// `backup_is_settled` and `shared_settings`, and only administrators receive the settings.
+/// Returns whether a member is known to have a backup. Only administrators receive the settings.
 fn has_backup(inspection: &InspectResponse) -> bool {
     let mut settings = inspection.shared_settings.iter();
     inspection.backup_is_settled

@@ -31,7 +31,7 @@ fn groups<T: Ord>(
     (groups.len() > 1).then_some(groups)
 }
 
-/// A member that does not report the flag is left out, because its build may not compare it.
+/// A member that does not report the flag is left out, because its release may not compare it.
 fn flag(visits: &Visits, name: &str) -> Option<Finding> {
     let groups = groups(visits.of_members().map(|visit| {
         let setting = visit.inspection.shared_settings.iter().find(|it| it.flag == name);

@@ -63,6 +63,12 @@ fn setting(flag: &str, value: &str) -> SharedSetting {
     SharedSetting { flag: flag.to_owned(), value: value.to_owned() }
 }
 
+/// Removes what only an administrator receives.
+fn withhold(visit: &mut Visit) {
+    visit.inspection.setup = Some(MemberSetup::default());
+    visit.inspection.shared_settings.clear();
+}
+
 /// Checks the codes of the findings and the exit code, and returns the printed text.
 #[track_caller]
 fn check_all(codes: &[&str], exit: u8, change: impl FnOnce(&mut Visits)) -> String {
@@ -94,7 +100,6 @@ fn each_fault_gives_one_finding() {
         all[1].inspection.stalled_ms = 2_000;
     });
     check("disk-low", 10, |all| all[1].inspection.room_bytes = Some(100_000_000));
-    check("backup-fails", 10, |all| all[0].inspection.backup_failures = 3);
     for (code, kind) in [("backup-conflict", "conflict"), ("backup-fails", "delete")] {
         let problem = api::oxetcdpb::BackupProblem { kind: kind.into(), ..Default::default() };
         check(code, 10, |all| {
@@ -209,7 +214,6 @@ fn a_half_finished_upgrade_names_the_members_of_each_version() {
     let text = check("healthy", 0, |all| run(all, [new; 3]));
     assert!(text.contains("serving with oxetcd 0.2.0 (commit b)"), "{text}");
     for (old, shown) in [
-        (("", ""), "an oxetcd build before 0.1.0 on m2 (2)"),
         (("0.1.0", "b"), "oxetcd 0.1.0 (commit b) on m2 (2)"),
         (("0.2.0", "a"), "oxetcd 0.2.0 (commit a) on m2 (2)"),
     ] {
@@ -250,8 +254,28 @@ fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
     check_all(&partly, 0, |visits| {
         visits.responded.iter_mut().for_each(|visit| visit.clock_ahead_ms = None)
     });
-    check_all(&partly, 0, |visits| visits.responded[1].inspection.shared_settings.clear());
     check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
+}
+
+#[test]
+fn without_the_root_role_the_conditions_that_are_shown_count_and_the_others_are_a_gap() {
+    let fork = api::oxetcdpb::Condition { code: "forked-cluster".into(), ..Default::default() };
+    check_all(&["forked-cluster", "unchecked"], 10, |visits| {
+        withhold(&mut visits.responded[1]);
+        visits.responded[1].inspection.conditions.as_mut().unwrap().conditions.push(fork);
+    });
+
+    // A member of 0.1.0 sends none at all.
+    for conditions in [Some(Default::default()), None] {
+        let text = check_all(&["partly-checked", "unchecked"], 0, |visits| {
+            withhold(&mut visits.responded[1]);
+            visits.responded[1].inspection.conditions = conditions;
+        });
+        assert!(
+            text.contains("the conditions, flags and certificates of m2 (2) were not"),
+            "{text}"
+        );
+    }
 }
 
 #[test]
@@ -498,12 +522,11 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
         });
         assert_eq!(text.contains("up to 30 seconds old"), !is_settled, "{text}");
     }
-    // A follower's problem is reported if the leader may have no backup, or if the follower lacks
-    // the field `backup_is_settled`.
+    // A follower's problem is reported if the leader may have no backup, or if the follower may.
     for silent in 0..2 {
         check_all(&["backup-unrestorable", "unchecked"], 10, |visits| {
             report(1)(visits);
-            visits.responded[silent].inspection.shared_settings.clear();
+            withhold(&mut visits.responded[silent]);
         });
     }
 }

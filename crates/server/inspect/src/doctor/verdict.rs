@@ -67,7 +67,7 @@ fn uncompared(visits: &Visits) -> Vec<Finding> {
                 Note.of(UNCHECKED, problem, "run the doctor as a user with the root role")
             }
             Skipped::Learner => {
-                Note.of(UNCHECKED, problem, "only learners that run this release report a hash")
+                Note.of(UNCHECKED, problem, "only learners that run oxetcd report a hash")
             }
             Skipped::Behind => {
                 Note.of(UNCHECKED, problem, "run the doctor again when all members have caught up")
@@ -86,11 +86,6 @@ fn uncompared(visits: &Visits) -> Vec<Finding> {
     findings
 }
 
-/// Returns whether a member of oxetcd has reported all that it reports to an administrator.
-fn is_shown_to_root(visit: &Visit) -> bool {
-    visit.is_inspected() && visit.inspection.setup.as_ref().is_none_or(|it| !it.data_dir.is_empty())
-}
-
 /// Returns the findings about members that withheld part of their state.
 fn uninspected(visits: &Visits) -> Vec<Finding> {
     let those = |which: fn(&Visit) -> bool| {
@@ -104,18 +99,8 @@ fn uninspected(visits: &Visits) -> Vec<Finding> {
             "etcd does not report them",
         ),
         (
-            "flags",
-            those(|visit| is_shown_to_root(visit) && visit.inspection.shared_settings.is_empty()),
-            "their build of oxetcd does not report flags",
-        ),
-        (
-            "conditions",
-            those(|visit| is_shown_to_root(visit) && visit.inspection.conditions.is_none()),
-            "their build of oxetcd does not report conditions",
-        ),
-        (
             "conditions, flags and certificates",
-            those(|visit| visit.inspection.setup.as_ref().is_some_and(|it| it.data_dir.is_empty())),
+            those(|visit| visit.is_inspected() && !visit.is_shown_to_root()),
             "run the doctor as a user with the root role",
         ),
         (
@@ -126,7 +111,7 @@ fn uninspected(visits: &Visits) -> Vec<Finding> {
         (
             "data, disks and certificates",
             visits.names(visits.unreported.iter().copied()),
-            "etcd and builds of oxetcd without the console do not report to it, so run the doctor",
+            "etcd does not report to the console, so run the doctor",
         ),
     ];
     let gaps = gaps.into_iter().filter(|(_, names, _)| !names.is_empty());

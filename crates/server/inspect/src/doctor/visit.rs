@@ -49,15 +49,18 @@ impl Visit {
         self.clock_ahead_ms.is_some()
     }
 
+    /// Returns whether the member has reported what only an administrator may see.
+    pub fn is_shown_to_root(&self) -> bool {
+        self.inspection.setup.as_ref().is_some_and(|setup| !setup.data_dir.is_empty())
+    }
+
     /// Names the program that the member runs, with its version.
     pub fn program(&self) -> String {
         let InspectResponse { oxetcd_version, oxetcd_commit, .. } = &self.inspection;
-        if !self.is_inspected() {
-            format!("etcd {}", self.status.version)
-        } else if oxetcd_version.is_empty() {
-            "an oxetcd build before 0.1.0".to_owned()
-        } else {
+        if self.is_inspected() {
             format!("oxetcd {oxetcd_version} (commit {oxetcd_commit})")
+        } else {
+            format!("etcd {}", self.status.version)
         }
     }
 

@@ -79,8 +79,7 @@ impl Visits {
     /// Groups the members that have responded by the program and version that they run.
     pub(super) fn programs(&self) -> BTreeMap<String, BTreeSet<u64>> {
         let known = self.of_members().map(|visit| (visit.program(), visit.id));
-        let others =
-            self.unreported.iter().map(|id| ("etcd or oxetcd without the console".to_owned(), *id));
+        let others = self.unreported.iter().map(|id| ("etcd".to_owned(), *id));
         let mut programs = BTreeMap::<String, BTreeSet<u64>>::new();
         for (program, id) in known.chain(others) {
             programs.entry(program).or_default().insert(id);

@@ -3,10 +3,21 @@
 
 use std::collections::BTreeMap;
 
-use api::oxetcdpb::{Condition, Conditions, Event, InspectResponse};
-use conditions::{Kind, kinds, set, subjects};
+use api::oxetcdpb::{Condition, Conditions, Event};
+use conditions::{Kind, kinds, set};
 
 use crate::{disk::space::keeper, handle::Handle};
+
+/// The kinds of conditions that a caller without the root role sees.
+static FOR_EVERY_USER: [&Kind; 7] = [
+    &kinds::SELF_HEALING,
+    &kinds::NOT_READY,
+    &kinds::TWIN,
+    &kinds::UNFENCED,
+    &kinds::FORK,
+    &kinds::WAL_LOSS,
+    &kinds::DISK_SLOW,
+];
 
 /// Begins and ends the conditions that follow from the member's state. It runs every few seconds,
 /// and before each report.
@@ -31,25 +42,24 @@ pub fn observe(handle: &Handle) {
     }
 }
 
-/// Adds the conditions and events to a response.
-pub fn inspect(handle: &Handle, response: &mut InspectResponse, is_admin: bool) {
+/// Returns the conditions and events that a caller may see.
+pub fn report(handle: &Handle, is_admin: bool) -> Conditions {
     observe(handle);
+    if is_admin { for_admin() } else { for_every_user() }
+}
 
-    // These fields are for callers that do not know conditions, or that may not see them.
-    response.repair.splice(..0, subjects(&kinds::SELF_HEALING));
-    response.twins = [subjects(&kinds::UNFENCED), subjects(&kinds::TWIN)].concat();
-    response.forks = subjects(&kinds::FORK);
-    response.wal_loss = subjects(&kinds::WAL_LOSS).concat();
-    if !is_admin {
-        return;
-    }
-    response.audit_log_risk = subjects(&kinds::AUDIT_LOCATION).concat();
-    response.audit_error = subjects(&kinds::AUDIT_FAILS).concat();
-
-    response.conditions = Some(Conditions {
+fn for_admin() -> Conditions {
+    Conditions {
         conditions: conditions::current().iter().map(condition).collect(),
         events: conditions::events().iter().map(event).collect(),
-    });
+    }
+}
+
+/// Leaves out the events and all evidence, which name files and clients.
+fn for_every_user() -> Conditions {
+    let shown = conditions::current().into_iter().filter(|it| FOR_EVERY_USER.contains(&it.kind));
+    let shown = shown.map(|it| Condition { evidence: String::new(), ..condition(&it) });
+    Conditions { conditions: shown.collect(), events: Vec::new() }
 }
 
 /// Returns the number of conditions with each code and level.
@@ -86,4 +96,33 @@ fn event(event: &conditions::Event) -> Event {
 
 fn redacted(text: &str) -> String {
     logging::redact::urls(text).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use conditions::{Evidence, Shared};
+
+    use super::*;
+
+    #[test]
+    fn without_the_root_role_only_some_conditions_are_shown_and_no_evidence_or_events() {
+        conditions::enter(Shared::default());
+        for kind in kinds::ALL {
+            conditions::begin(kind, "subject", Evidence::new("path=/secret"));
+        }
+
+        let all = for_admin();
+        assert_eq!(all.conditions.len(), kinds::ALL.len());
+        assert!(all.conditions.iter().all(|it| it.evidence == "path=/secret"));
+        assert!(!all.events.is_empty());
+
+        let shown = for_every_user();
+        let codes = Vec::from_iter(shown.conditions.iter().map(|it| &*it.code));
+        assert_eq!(
+            codes.join(" "),
+            "disk-slow wal-loss self-healing self-healing twin-cluster twin-cluster forked-cluster"
+        );
+        assert!(shown.conditions[1..].iter().all(|it| it.problem.contains("subject")));
+        assert!(shown.events.is_empty() && !format!("{shown:?}").contains("/secret"));
+    }
 }

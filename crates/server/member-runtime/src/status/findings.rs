@@ -14,9 +14,7 @@ pub struct Findings {
     /// The replication status of all members. It is empty unless this member leads.
     pub replication: Vec<Replication>,
     pub certificates: Vec<Certificate>,
-    /// The mean duration of the recent WAL syncs, or 0 if there were too few.
-    pub sync_ms: u64,
-    /// The same in microseconds, for any number of syncs, or `None` if there were none.
+    /// The mean duration of the recent WAL syncs in microseconds, or `None` if there were none.
     pub sync_us: Option<u64>,
     /// Why a member with `--auto-membership` serves no clients yet.
     pub unready: Option<String>,

@@ -305,7 +305,7 @@ impl Cluster {
 /// Describes why a member's part of a page is missing.
 pub(crate) fn explain(absence: &Absence) -> &str {
     match absence {
-        Absence::NotSupported => "it runs etcd or a build of oxetcd without the console",
+        Absence::NotSupported => "it runs etcd",
         Absence::Denied(why) | Absence::Unreachable(why) => why,
     }
 }

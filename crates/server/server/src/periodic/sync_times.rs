@@ -3,10 +3,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use conditions::{
-    Evidence,
-    kinds::{DISK_SLOW, SYNC_SLOW_MS},
-};
+use conditions::{Evidence, kinds::DISK_SLOW};
 use member_runtime::{handle::Handle, reports};
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -14,6 +11,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const READINGS: usize = 12;
 /// With fewer syncs than this, the mean is not meaningful.
 const SYNCS_MIN: u64 = 10;
+/// The mean duration at which [`DISK_SLOW`] begins: a default heartbeat interval.
+const SYNC_SLOW_MS: u64 = 100;
 
 pub(crate) async fn watch(handle: Handle) {
     let mut readings = VecDeque::from([handle.observers().metrics.log_syncs(); READINGS]);
@@ -26,10 +25,7 @@ pub(crate) async fn watch(handle: Handle) {
         let seconds = now.1 - then.1;
         let sync_ms = if syncs < SYNCS_MIN { 0 } else { (seconds * 1000.0) as u64 / syncs };
         let sync_us = ((seconds * 1e6) as u64).checked_div(syncs);
-        handle.monitoring.note(|it| {
-            it.sync_ms = sync_ms;
-            it.sync_us = sync_us;
-        });
+        handle.monitoring.note(|it| it.sync_us = sync_us);
 
         if sync_ms < SYNC_SLOW_MS {
             conditions::clear(&DISK_SLOW, "");

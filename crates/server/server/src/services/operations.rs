@@ -45,18 +45,15 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         certificates: if is_admin { findings.certificates } else { Vec::new() },
         damage: member.store.corrupt_rows.reason().unwrap_or_default(),
         room_bytes: Some(member.status.progress.db_free()),
-        sync_ms: findings.sync_ms,
         unix_ms: unix_ms(),
         setup: Some(member.monitoring.setup.to_proto(is_ready.then_some(&members), is_admin)),
         stalled_ms: stalls::longest(&member.store).as_millis() as u64,
         compact_revision: member.status.shared.store.compact_revision(),
         defrag_frees_bytes,
         expected: findings.expected,
-        repair: findings.unready.into_iter().collect(),
         reversibility: member.store.reversible.report(),
         run_time_settings: Some(members.settings_hash()),
         replacements: replacements.map(|id| id.0).collect(),
-        backup_failures: backup.failures_in_a_row,
         backup_problems: super::backup::problems(&backup),
         backup_is_settled: backup.is_settled,
         outcomes: member.observers().outcomes.incidents(),
@@ -77,7 +74,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         response.given_settings = setup.given_settings();
         reports::usage::inspect(member, &mut response).await;
     }
-    reports::conditions::inspect(member, &mut response, is_admin);
+    response.conditions = Some(reports::conditions::report(member, is_admin));
     Ok(response)
 }
 

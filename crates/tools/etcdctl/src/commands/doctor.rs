@@ -102,7 +102,7 @@ fn report(visits: &Visits, visit: &Visit) -> Json {
         })
     };
 
-    let shown = visit.inspection.conditions.as_ref();
+    let shown = visit.inspection.conditions.as_ref().filter(|_| visit.is_shown_to_root());
     let settings = visit.inspection.given_settings.iter();
     let settings: BTreeMap<_, _> = settings.map(|it| (&it.flag, &it.value)).collect();
     json!({

@@ -122,27 +122,6 @@ fn a_finding_about_one_member_hides_no_condition_of_another() {
 }
 
 #[test]
-fn a_member_that_reports_no_conditions_keeps_the_findings_of_its_fields() {
-    type Change = fn(&mut InspectResponse);
-    let cases: [(&str, Change); 7] = [
-        ("wal-loss", |it| it.wal_loss = "0-0.wal.lost.broken".into()),
-        ("disk-slow", |it| it.sync_ms = 150),
-        ("forked-cluster", |it| it.forks.push("http://copy:2380".into())),
-        ("twin-cluster", |it| it.twins.push("cluster 7 was recovered too".into())),
-        ("self-healing", |it| it.repair.push("cannot heal because".into())),
-        ("audit-fails", |it| it.audit_error = "no space".into()),
-        ("audit-location", |it| it.audit_log_risk = "it is in memory".into()),
-    ];
-    for (code, change) in cases {
-        let mut visits = cluster();
-        visits.responded[0].inspection.conditions = None;
-        change(&mut visits.responded[0].inspection);
-        let found = added(&visits, Vec::new()).into_iter().map(|it| (it.code, it.level));
-        assert_eq!(Vec::from_iter(found), [(code, Level::Warning)]);
-    }
-}
-
-#[test]
 fn the_timeline_has_an_election_once_and_names_its_winner() {
     let mut visits = cluster();
     let elected = "bbbb000000000002 became the leader at term 2";

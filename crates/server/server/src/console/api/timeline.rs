@@ -54,14 +54,11 @@ fn event(snapshot: &Snapshot, entry: &Entry) -> Value {
 
 /// Returns why a member's events are missing, if they are.
 fn gap<'a>(snapshot: &Snapshot, known: &'a Known) -> Option<&'a str> {
-    let report = match known.current(snapshot.now) {
-        None => return Some("it has not responded yet"),
-        Some(Err(absence)) => return Some(explain(absence)),
-        Some(Ok(received)) => &received.report,
-    };
-    let has_events = report.inspected.as_ref().is_some_and(|it| it.conditions.is_some());
-    let fallback = "it runs a build of oxetcd that keeps no events";
-    (!has_events).then(|| report.withheld.as_deref().unwrap_or(fallback))
+    match known.current(snapshot.now) {
+        None => Some("it has not responded yet"),
+        Some(Err(absence)) => Some(explain(absence)),
+        Some(Ok(received)) => received.report.withheld.as_deref(),
+    }
 }
 
 fn shortened(text: &str) -> String {

@@ -133,7 +133,7 @@ export function members(all, viewer, now, isCurrent) {
     return [
       name,
       role(member),
-      [report.oxetcd_version || muted("Before 0.1.0"), h("small", { class: "mono", title: "Commit" }, report.oxetcd_commit)],
+      [report.oxetcd_version, h("small", { class: "mono", title: "Commit" }, report.oxetcd_commit)],
       lag(member),
       report.fsync_ms === null ? muted("Idle") : latency(report.fsync_ms),
       [bytes(report.size_bytes), report.quota_bytes > 0 && [muted(` of ${bytes(report.quota_bytes)}`), meter(share, share >= 0.8 ? "warn" : "")]],

@@ -50,7 +50,7 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
             async { client.reach(member).await?.backup_status(BackupStatusRequest {}).await };
         match session.run(call) {
             Ok(response) => {
-                failed |= session.flags.bool("check") && response.healthy != Some(true);
+                failed |= session.flags.bool("check") && !response.healthy();
                 list.push(record(&endpoint, &response));
                 text += &describe(&endpoint, &response);
             }
@@ -93,15 +93,8 @@ pub(super) fn with_live_timeline(
 
 /// Returns the verdict, and the problems in one line.
 fn health(status: &BackupStatusResponse) -> (&'static str, String) {
-    match status.healthy {
-        Some(healthy) => {
-            let messages: Vec<&str> = status.problems.iter().map(|it| &it.message[..]).collect();
-            (if healthy { "healthy" } else { "unhealthy" }, messages.join("; "))
-        }
-        // The member lacks the fields `healthy` and `problems`.
-        None if status.failures_in_a_row > 0 => ("unknown", status.last_error.clone()),
-        None => ("unknown", status.verify_error.clone()),
-    }
+    let messages: Vec<&str> = status.problems.iter().map(|it| &it.message[..]).collect();
+    (if status.healthy() { "healthy" } else { "unhealthy" }, messages.join("; "))
 }
 
 /// Formats a status for a terminal.
@@ -122,10 +115,7 @@ fn describe(endpoint: &str, status: &BackupStatusResponse) -> String {
     for problem in &status.problems {
         rows.extend([("problem", problem.message.clone()), ("remedy", problem.remedy.clone())]);
     }
-    let (health, error) = health(status);
-    if status.problems.is_empty() && !error.is_empty() {
-        rows.push(("problem", error));
-    }
+    let (health, _) = health(status);
     let rows: String =
         rows.iter().map(|(label, value)| format!("  {label:<19}{value}\n")).collect();
     format!("{endpoint}: {health}\n{rows}")
@@ -198,9 +188,6 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     };
     let pause = || session.run(async { tokio::time::sleep(POLL_INTERVAL).await });
     let mut seen = poll()?;
-    if accept && seen.healthy.is_none() {
-        return Err(Failure::error("the leader's release does not support --accept-timeline"));
-    }
     while accept && !has_compared(&seen) {
         if began.elapsed() >= timeout || seen.failures_in_a_row >= FAILURES {
             let (_, problems) = health(&seen);
