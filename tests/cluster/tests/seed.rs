@@ -313,9 +313,7 @@ async fn a_doubtful_password_file_stops_no_member_once_authentication_is_enabled
     let mut it = Installation::new(3)?;
     fs::write(it.shell.file("password"), "\u{feff}one \n# for production\n")?;
     it.restart("")?;
-    // This is the password that builds before commit 531240b3 took from the file.
-    let whole = "\"$(cat password)\"";
-    it.ctl(&format!("user add root --new-user-password={whole}")).await?;
+    it.ctl("user add root:two").await?;
     it.ctl("auth enable").await?;
 
     // A member that has lost its data learns only from the others that authentication is enabled.
@@ -326,8 +324,8 @@ async fn a_doubtful_password_file_stops_no_member_once_authentication_is_enabled
         it.readiness(member, 200, "").await?;
     }
     let log = process::read_log(&it.shell.file("m2.log"));
-    assert!(log.contains("it is all of --root-password-file"), "{log}");
-    assert!(it.ctl(&format!("--user=root --password={whole} auth status")).await?.contains("true"));
+    assert!(log.contains("--root-password-file is invalid: it has several lines"), "{log}");
+    assert!(it.ctl("--user=root:two auth status").await?.contains("true"));
     Ok(())
 }
 

@@ -114,17 +114,8 @@ impl RootPassword {
         if root.has_no_password() {
             return Some("it has none, and can log in only with a client certificate".to_owned());
         }
-        let is_roots = |text: &str| password::matches(text.as_bytes(), &root.password_hash());
-        // Builds without lenient password files removed only the line ends at the end of the file.
-        let whole = String::from_utf8_lossy(&self.contents);
-        let whole = whole.trim_end_matches(['\r', '\n']);
         match parse(&self.contents) {
-            Ok(text) if is_roots(&text) => None,
-            _ if is_roots(whole) => Some(
-                "it is all of --root-password-file, including any byte order mark, blanks and \
-                 further lines"
-                    .to_owned(),
-            ),
+            Ok(text) if password::matches(text.as_bytes(), &root.password_hash()) => None,
             Ok(_) => Some("it differs from --root-password-file".to_owned()),
             Err(why) => Some(format!("--root-password-file is invalid: {why}")),
         }
