@@ -138,5 +138,5 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 # Only for `helm template`: the number in the annotation oxetcd/peers of an existing StatefulSet's
-# claim template. It differs from 3 only if an earlier chart installed another number of members.
+# claim template. Change it only to match the annotation of an existing StatefulSet.
 installedMembers: 3

@@ -40,7 +40,7 @@ same "$(json <full.yaml | jq -r '.metadata | .labels.team + .annotations.owner' 
 same "$(field StatefulSet '.spec.template.spec.containers[0].image')" \
   "$(tar -xOf "${ARCHIVE%.tar.gz}.oci.tar" manifest.json | jq -r '.[0].RepoTags[0]')"
 
-say "scaling restarts no pod, and the fields that cannot change are those of the first chart"
+say "scaling restarts no pod, and the fields that cannot change are those of installed releases"
 same "$(field StatefulSet 'del(.spec.replicas)' -f values --set members=1)" \
   "$(field StatefulSet 'del(.spec.replicas)' -f values)"
 fixed='[.metadata.name, (.spec | .serviceName, .selector[][], .volumeClaimTemplates[].metadata.annotations[]?)] | join(" ")'
@@ -109,7 +109,7 @@ same "$(field PrometheusRule '.spec.groups[].rules[] | select(.expr | contains("
 same "$(field ConfigMap '.data["oxetcd.json"] // empty | fromjson' "${monitored[@]}")" \
   "$(jq -cS . "$SOURCE/packaging/monitoring/dashboard.json")"
 
-say "with --reuse-values, only the defaults of the first chart exist"
+say "with --reuse-values, the values that the schema does not require may be missing"
 tar -xzf "$chart"
 helm show values "$chart" | json |
   jq '{image, members, tlsSecret, storage, backup, resources, flags, pod, clusterDomain}' >oxetcd/values.yaml

@@ -39,8 +39,9 @@ cargo xtask TASK
                     rights; the last three use $OXETCD_REFERENCE_ETCD (3.5 to 3.7) if it is set;
                     many-leases, rust-client, jetcd, patroni and upstream run only if named
   upgrade [COMMIT] [OPTION..]
-                    build an earlier commit and replace its members one by one by this one's, there
-                    and back, under load; options are those of `cargo run -p cluster --bin upgrade`
+                    build the last release, or COMMIT, and replace its members one by one by this
+                    one's, there and back, under load; options are those of
+                    `cargo run -p cluster --bin upgrade`
   sim [OPTION..]    run seeds of the simulator; options: --seeds N, --from SEED, --threads N, --release
   torture [OPTION..]
                     test an optimized build against a model, under faults, repairs and restores;

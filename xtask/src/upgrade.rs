@@ -6,8 +6,8 @@ use anyhow::{Context, Result};
 
 use crate::shell::{command, oxetcd_under_test, root, run as sh, test_program};
 
-/// The commit to upgrade from, unless another is named.
-const EARLIER: &str = "30cf536";
+/// The commit to upgrade from, unless another is named. It is that of the last release, 0.1.0.
+const EARLIER: &str = "98fafdee";
 
 /// Builds both commits, and upgrades a cluster of three and a single member. `options` may start
 /// with a commit, and the rest go to the program `upgrade`. `OXETCD_BIN` may name a binary of this
@@ -42,7 +42,9 @@ fn earlier(commit: &str) -> Result<PathBuf> {
         sh(command("git").args(["worktree", "add", "--detach"]).arg(&tree).arg(commit))?;
     }
     let mut build = command("cargo");
-    build.args(["build", "--release", "-p", "oxetcd", "--target-dir"]).arg(place.join("target"));
+    build
+        .args(["build", "--locked", "--release", "-p", "oxetcd", "--target-dir"])
+        .arg(place.join("target"));
     sh(build.current_dir(&tree))?;
     fs::copy(place.join("target/release/oxetcd"), &binary).context("keep the binary")?;
     sh(command("git").args(["worktree", "remove", "--force"]).arg(&tree))?;

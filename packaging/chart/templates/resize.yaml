@@ -9,7 +9,7 @@
     {{- $events = append $events "post-install" }}
   {{- end }}
 {{- else if eq $members (int $live.spec.replicas) }}
-  {{- /* The values of an earlier chart may name an image without the command, as etcd's are. */}}
+  {{- /* An image of etcd lacks the command. That of a release which is taken over may too. */}}
   {{- if or
     (not (hasKey (include "oxetcd.liveSettings" $live | fromYaml) "ETCD_AUTO_MEMBERSHIP"))
     (regexMatch `(k8s\.io|coreos|etcd-development)/etcd[:@]` $image) }}

@@ -102,7 +102,7 @@ impl Binary {
         Ok(Binary { path: path.to_owned(), kind, version: version.trim().to_owned() })
     }
 
-    /// Returns whether the help lists a flag, which an earlier build may lack.
+    /// Returns whether the help lists a flag, which another release may lack.
     pub fn has_flag(&self, flag: &str) -> Result<bool> {
         let help = Command::new(&self.path).arg("--help").output();
         let help = help.with_context(|| format!("run {}", self.path.display()))?;

@@ -5,10 +5,10 @@
 //! A round replaces all members: first a follower, then a follower that was down until the leader
 //! had to send it a snapshot, and finally the leader. Before that last step, a member of the old
 //! release gets a snapshot from a leader of the new one. Rounds alternate between upgrading and
-//! downgrading. A backend at `member/snap/db` is exported for a downgrade, as the manual says.
+//! downgrading. 0.1.0 does not know a backend at `member/snap/db`, so that is exported for a
+//! downgrade, as the manual says.
 //!
-//! A direct downgrade becomes impossible once the newer release has written data that the older one
-//! cannot read. The last steps write such data (a large value), and check that the older release
+//! The last steps skip the export, and check that the older release either reads the data or
 //! refuses it without modifying it. They then downgrade anyway: an empty member joins, or a single
 //! member is restored from a snapshot.
 
@@ -57,7 +57,7 @@ pub struct Plan {
     /// How often all members are replaced, alternating between the two executables. 1 only
     /// upgrades.
     pub rounds: usize,
-    /// Injects faults while the releases are mixed. Both must have the same backend format.
+    /// Injects faults while the releases are mixed.
     pub faults: bool,
     /// Makes members heal in this way while the releases are mixed.
     pub healing: Option<Healing>,
@@ -118,11 +118,8 @@ pub fn run(plan: &Plan) -> Result<Summary> {
         let mut nemesis = Nemesis::new(&chaos, load.clock());
         let mut run = Run { cluster, load, leader, plan: &of, summary: Summary::default() };
         tokio::time::sleep(STEP_PAUSE).await;
+        run.load.write_large();
         for round in 0..of.rounds {
-            if of.faults || round + 1 == of.rounds {
-                // A release with an older format cannot read these values.
-                run.load.write_large();
-            }
             let (from, to) = if round % 2 == 0 { (&of.from, &of.to) } else { (&of.to, &of.from) };
             println!("round {}: {} to {}", round + 1, from.path.display(), to.path.display());
             if of.faults {
@@ -146,7 +143,7 @@ pub fn run(plan: &Plan) -> Result<Summary> {
         let evidence = Evidence::collect(cluster, load).await;
         summary.faults.extend(cluster.crashes());
         if of.rounds > 1 && of.rounds % 2 == 1 {
-            downgrade_with_newer_data(cluster, &of).await.context("once the way back has ended")?;
+            downgrade_without_export(cluster, &of).await.context("without an export")?;
         }
         Ok((summary, evidence))
     })?;
@@ -278,9 +275,8 @@ async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
     Ok(())
 }
 
-/// Writes a value that the older release may be unable to read, and tests a downgrade of one
-/// member.
-async fn downgrade_with_newer_data(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
+/// Writes a large value, and tests a downgrade of one member without an export.
+async fn downgrade_without_export(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     let value = "large ".repeat(5000);
     cluster.connection(0).put("large", &value).await?;
     let before = cluster.wait_equal(READY_LIMIT).await?;

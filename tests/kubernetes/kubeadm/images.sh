@@ -5,7 +5,7 @@
 ETCD_IMAGE=registry.k8s.io/etcd:3.5.21-0
 # The nodes import this image from the archive when they follow the runbook.
 export OXETCD_IMAGE=localhost/oxetcd/etcd:3.7.1-0
-# The last oxetcd whose chart had no automatic membership. It is packed from $EARLIER_OXETCD.
+# The last release of oxetcd. It is packed from $EARLIER_OXETCD.
 EARLIER_IMAGE=localhost/oxetcd/etcd:3.7.1-old
 
 # pack NAME PROGRAM..: writes an image of the programs and their libraries, as `docker save` does.
@@ -51,8 +51,8 @@ pack_images() {
   pack_pause
   pack $ETCD_IMAGE "$1" "${1%/*}/etcdctl"
   if [ -n "${EARLIER_OXETCD:-}" ]; then
-    for name in etcd etcdctl; do ln -sr "$EARLIER_OXETCD" "$WORK/$name"; done
-    pack $EARLIER_IMAGE "$WORK"/{etcd,etcdctl}
+    for name in etcd etcdctl etcdutl; do ln -sr "$EARLIER_OXETCD" "$WORK/$name"; done
+    pack $EARLIER_IMAGE "$WORK"/{etcd,etcdctl,etcdutl}
   fi
   pack_control_plane "$2"
 }

@@ -7,7 +7,8 @@
 # PART is one-node, three-nodes or chart. IMAGE_ARCHIVE is an OCI archive from `cargo xtask image`,
 # ETCD is the binary of etcd 3.5, next to its etcdctl, and TOOLS is the directory that .ci/tools
 # prints. The part `chart` runs the named scenarios of the Helm chart, or all in chart/scenarios.
-# Those that upgrade the earlier chart need the binary of commit 31df819d in EARLIER_OXETCD.
+# Those that upgrade the earlier chart need the commit of the last release in EARLIER_COMMIT, and its
+# binary in EARLIER_OXETCD.
 #
 # It needs root, cc, curl, iproute2, iptables, jq, openssl, procps, /usr/bin/python3, util-linux, a merged
 # /usr, 5 GB of memory, and 5 GB under target/ on a file system that can hold overlayfs layers. The

@@ -29,12 +29,11 @@ struct Arguments {
     #[arg(long, default_value_t = 3, default_value_if("faults", "true", "2"))]
     #[arg(default_value_if("heal", ArgPredicate::IsPresent, "1"))]
     rounds: usize,
-    /// Injects faults while the releases are mixed, in two rounds by default. It needs root, FUSE,
-    /// and releases with the same backend format.
+    /// Injects faults while the releases are mixed, in two rounds by default. It needs root and FUSE.
     #[arg(long)]
     faults: bool,
     /// Starts the members with this flag, and makes them heal while the releases are mixed, in one
-    /// round by default. It needs strace, and releases with the same backend format.
+    /// round by default. It needs strace.
     #[arg(long, value_enum, conflicts_with = "faults")]
     heal: Option<upgrade::Healing>,
     /// Decides requests and faults.

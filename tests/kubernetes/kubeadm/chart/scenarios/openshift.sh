@@ -20,7 +20,7 @@ scenario_openshift() {
   is_one_cluster 1
 }
 
-# Earlier charts named the user 65532 on OpenShift too.
+# A release whose pods name the user 65532 keeps it on OpenShift.
 scenario_openshift_upgrade() {
   local before
   types helm install etcd ./chart --set members=1 --wait
