@@ -138,5 +138,5 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 # Only for `helm template`: the number in the annotation oxetcd/peers of an existing StatefulSet's
-# claim template. Change it only to match the annotation of an existing StatefulSet.
+# claim template. A new installation needs no change here.
 installedMembers: 3

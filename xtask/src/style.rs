@@ -5,8 +5,6 @@ use proc_macro2::{Delimiter, Group, Spacing, TokenStream, TokenTree};
 
 /// rustfmt's `max_width`.
 const WIDTH: usize = 100;
-/// The page that maps formats and capabilities to commits.
-const BUILDS: &str = "docs/internals/development-builds.md";
 /// The code of a member, apart from the crate `conditions`.
 const OF_MEMBER: [&str; 4] =
     ["crates/net/", "crates/recovery/", "crates/server/", "crates/storage/"];
@@ -30,7 +28,7 @@ pub(crate) fn check(file: &str, text: &str, findings: &mut Vec<String>) {
             findings.push(format!("{file}:{number}: wrap this comment at {WIDTH} columns"));
         }
         if is_product && cites_commit(line) {
-            findings.push(format!("{file}:{number}: name a capability of {BUILDS}, not a commit"));
+            findings.push(format!("{file}:{number}: describe the format, and cite no commit"));
         }
     }
     find_packed(text.parse().unwrap_or_default(), &mut |targets| {

@@ -102,6 +102,7 @@ impl fmt::Display for Summary {
 pub fn run(plan: &Plan) -> Result<Summary> {
     ensure!(!plan.faults || plan.members > 2, "faults need at least three members");
     ensure!(plan.healing.is_none() || plan.members > 2, "healing needs at least three members");
+    ensure!(plan.healing.is_none() || plan.rounds == 1, "a healing member cannot be exported");
     let mut options = Options::of(plan.from.clone(), plan.members);
     options.wired = plan.faults;
     options.volatile = plan.faults;

@@ -8,8 +8,7 @@
 //!
 //! Instead, a follower puts an offer into each heartbeat response: its priority, or that it is
 //! unfit to lead. The offer uses the field `reject_hint`, which etcd and raft-rs neither set nor
-//! read in that message. Zero means "fit, with priority 0", so etcd and builds without leader
-//! priorities count as such members.
+//! read in that message. Zero means "fit, with priority 0", so etcd counts as such a member.
 //!
 //! Leadership only moves to a strictly higher priority, so it cannot circle. If it keeps coming
 //! back, the time for which the transferee must have been healthy doubles with each attempt.

@@ -37,7 +37,7 @@ pub struct Info {
     #[serde(default)]
     pub members: Vec<Member>,
     /// The age public keys that the timeline is encrypted for; empty if it is not encrypted, or if
-    /// a build without origin markers wrote it.
+    /// the stored file lacks this field.
     #[serde(default)]
     pub recipients: Vec<String>,
 }

@@ -48,7 +48,7 @@ impl Catalog {
             && !is_on(Mutant::RunningClusterSuperseded)
     }
 
-    /// Returns how a timeline began. This is inferred if a build without origin markers wrote it.
+    /// Returns how a timeline began. This is inferred if it has no origin marker.
     pub fn origins(&self, timeline: Timeline) -> Vec<Origin> {
         let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {
             Fact::Origin(Origin { kind: Kind::Restored, predecessor: Some(old) })

@@ -17,7 +17,7 @@
 //! This one exceeds the 64,000 puts per second that the workload `tls-put-100k` reached on two
 //! cores, for a few seconds without compaction. It adds 3.2 * 10^12 a year, and lasts until 2057.
 //!
-//! **Builds without short start revisions** had a faster clock, and all their starts are above
+//! **Long start revisions** in stored data come from a faster clock, and are all above
 //! [`ROUNDED`]. Where such a revision is seen or recorded, that clock applies, and with it the same
 //! argument. If nothing shows such a start, no rule can be both above it and below [`ROUNDED`], and
 //! the operator must bump the revision.

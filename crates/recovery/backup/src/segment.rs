@@ -92,9 +92,8 @@ pub struct Mark {
     /// Whether the entries before it also contain every write that was acknowledged before its
     /// time. Only the leader that created the entries can know that.
     pub exact: bool,
-    /// Whether a build without exact timestamps wrote it. Those sampled the commit index every
-    /// [`SAMPLING_MS`] and kept the last sample of each index, instead of recording when entries
-    /// were appended.
+    /// Whether it is the last sample of its index, from samples of the commit index every
+    /// [`SAMPLING_MS`], instead of the time at which the entry was appended.
     pub sampled: bool,
 }
 

@@ -242,8 +242,7 @@ impl Survey {
     }
 
     /// Returns the own timeline that another installation's restore has superseded on the way to
-    /// `timeline`. Builds without separate installations let any restore do that, so it may be a
-    /// rehearsal or a move.
+    /// `timeline`. A stored marker does not say whether that restore was a rehearsal or a move.
     fn displaced_by(&self, timeline: Timeline) -> Option<Timeline> {
         let foreign = self.catalog.lineage(timeline).into_iter().filter(|it| self.is_foreign(*it));
         let restores = foreign.flat_map(|it| self.catalog.origins(it));

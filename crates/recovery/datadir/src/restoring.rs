@@ -6,8 +6,8 @@ use crate::place::{DataDir, quoted};
 
 /// The directory inside a data dir that exists from the beginning of a restore to its end.
 pub const RESTORE_DIR: &str = ".restoring";
-/// The file in [`RESTORE_DIR`] with which builds without staged restores marked that they were
-/// writing `member` in place.
+/// The file in [`RESTORE_DIR`] that marks an interrupted restore which was writing `member` in
+/// place. It is only read, because a restore is staged.
 pub const RESTORE_MARKER: &str = "writing";
 
 impl DataDir {

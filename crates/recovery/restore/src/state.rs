@@ -154,9 +154,8 @@ impl State {
         if let Some(before) = progress.coarse_after {
             let before = fetch.advise(&before);
             (fetch.reporter.warn)(&format!(
-                "a development build wrote this part of the backup with coarser \
-                 timestamps, so the state may include writes from about {SAMPLING_MS} ms after \
-                 that time. The previous restore point is {before}"
+                "this part of the backup has coarser timestamps, so the state may include writes \
+                 from about {SAMPLING_MS} ms after that time. The previous restore point is {before}"
             ));
         }
         Ok(State { progress, corrupt: route.corrupt, backend, _directory: None })

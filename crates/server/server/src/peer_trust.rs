@@ -3,8 +3,7 @@
 //!
 //! A member normally presents the certificate with which it serves its peer URL, and others verify
 //! that against the URL's host. A client's certificate is not valid for serving that host. This
-//! needs nothing from the sender, so it also recognizes members that run a build without guarded
-//! peer paths.
+//! needs nothing from the sender.
 
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@
 //! It belongs to no bucket, so hashes, snapshots and the logical size leave it out. It is optional,
 //! and repeats the consistent index and term. A writer that changes those without renewing the
 //! record makes it stale, and it is then ignored. An installed snapshot and a recovery do that, and
-//! so does a build without the record.
+//! so does a writer that does not know the record.
 
 use api::{
     ids::{ClusterId, RaftIndex, Term},

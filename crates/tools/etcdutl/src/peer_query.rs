@@ -135,7 +135,7 @@ impl PeerQuery {
 }
 
 fn read_report(status: StatusCode, body: &[u8]) -> Result<Reply> {
-    ensure!(status != 404, "the peer runs etcd or a build of oxetcd without member reports");
+    ensure!(status != 404, "the peer runs etcd, which has no member reports");
     ensure!(status != 403, "the peer serves only members; pass a peer certificate with --cert");
     ensure!(status.is_success(), "the peer responded with {status}");
     Ok(Reply::Reported(serde_json::from_slice(body)?))

@@ -33,7 +33,7 @@ struct Arguments {
     #[arg(long)]
     faults: bool,
     /// Starts the members with this flag, and makes them heal while the releases are mixed, in one
-    /// round by default. It needs strace.
+    /// round. It needs strace.
     #[arg(long, value_enum, conflicts_with = "faults")]
     heal: Option<upgrade::Healing>,
     /// Decides requests and faults.

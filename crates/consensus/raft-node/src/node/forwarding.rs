@@ -16,9 +16,8 @@
 //!                                index        the end of the leader's log
 //! ```
 //!
-//! A fenced proposal can reach etcd or a build without fenced proposals only if that has replaced
-//! the leader's binary. It then leads no longer in that term and knows no other leader of it, so it
-//! drops the message.
+//! A fenced proposal can reach etcd only if that has replaced the leader's binary. It then leads no
+//! longer in that term and knows no other leader of it, so it drops the message.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +74,7 @@ impl Node {
         }
     }
 
-    /// This is `false` for a leader that runs etcd or a build without fenced proposals.
+    /// This is `false` for a leader that runs etcd.
     pub fn leader_accepts_fenced(&self) -> bool {
         self.fences.accepted_in == self.raw.raft.term
     }

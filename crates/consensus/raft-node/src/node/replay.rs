@@ -10,9 +10,9 @@
 //! leader. A sole voter does not campaign while it is replaying. It still votes.
 //!
 //! This must outlast a restart, so the hard states of a replaying member have [`ABSTENTION`] as
-//! their vote. The mark is thus written together with the commit index that needs it. To etcd and
-//! to builds that do not know it, it is a vote for a member that never asks. It cannot go stale
-//! under them: a new term replaces it, and a committed entry of its own term ends the replay.
+//! their vote. The mark is thus written together with the commit index that needs it. To etcd, it
+//! is a vote for a member that never asks. It cannot go stale under etcd: a new term replaces it,
+//! and a committed entry of its own term ends the replay.
 
 use api::{ids::MemberId, raftpb};
 use mutants::{Mutant, is_on};

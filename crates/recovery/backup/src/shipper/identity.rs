@@ -33,7 +33,7 @@ pub(super) struct Identity {
     pub(super) closed: Option<Timeline>,
     /// The clusters that this one was recovered from.
     pub(super) ancestors: Vec<ClusterId>,
-    /// The recovery point of each ancestor. Builds without recovery points recorded none.
+    /// The recovery point of each ancestor. A stored ancestor may lack one.
     pub(super) points: BTreeMap<ClusterId, RecoveryPoint>,
     /// The fingerprint of the encryption keys.
     pub(super) key: u64,
@@ -64,7 +64,7 @@ impl Identity {
             return;
         }
 
-        // Builds without markers of stored addresses marked the default of an unset flag instead.
+        // A stored marker may name the default of an unset flag instead of the stored addresses.
         let remembered = self.timeline.filter(|_| self.addresses.is_unknown);
         let mut kept = remembered.map(|own| catalog.ancestry(own)).unwrap_or_default();
         kept.extend(written);

@@ -240,7 +240,7 @@ impl Shipper {
     }
 
     /// Whether no segment reaches the newest full backup. The storage may have lost that segment,
-    /// and builds without anchored full backups did not wait for it. Nothing then shows that the
+    /// or the full backup may have been published before it. Nothing then shows that the
     /// full backup holds this Raft log, so no entries may be added to it.
     fn ends_with_full_backup(&self, timeline: Timeline) -> bool {
         let listing = &self.cx.listing;

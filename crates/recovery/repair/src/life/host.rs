@@ -174,7 +174,7 @@ pub enum Query {
 /// The result of asking a member for its report.
 pub enum Reply {
     Report(Box<MemberReport>),
-    /// It has no path for reports, like etcd and builds without member reports.
+    /// It has no path for reports, like etcd.
     Unsupported,
     Silent,
 }

@@ -12,7 +12,7 @@
 //! A replacement's ID is a hash of the corrupt member's, so the membership alone shows how far
 //! healing has come. Any leader can continue it, and a member that an operator has removed has no
 //! replacement and stays removed. IDs, placeholder addresses and JSON fields call a replacement
-//! "heir", and members of all builds must agree on them.
+//! "heir", and members of all releases must agree on them.
 
 use api::{
     ids::{ClusterId, MemberId},

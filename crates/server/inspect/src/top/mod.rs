@@ -13,7 +13,7 @@ pub use report::{MemberRow, Order, QuotaRow, Rate, RefusalRow, Report, SizeRow, 
 /// The reason why a member is missing from a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Absence {
-    /// It runs etcd or a build of oxetcd that lacks the method or peer path.
+    /// It runs etcd, which lacks the method or peer path.
     NotSupported,
     /// The caller does not have the root role.
     Denied(String),

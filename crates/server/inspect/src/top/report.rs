@@ -245,9 +245,7 @@ pub fn merge(samples: &[Sample], order: Order, limit: usize) -> Report {
 fn member(sample: &Sample) -> MemberRow {
     let (state, error) = match &sample.outcome {
         Ok(_) => ("ok", ""),
-        Err(Absence::NotSupported) => {
-            ("not-supported", "it runs etcd or a build of oxetcd without this report")
-        }
+        Err(Absence::NotSupported) => ("not-supported", "it runs etcd"),
         Err(Absence::Denied(why)) => ("denied", why.as_str()),
         Err(Absence::Unreachable(why)) => ("unreachable", why.as_str()),
     };

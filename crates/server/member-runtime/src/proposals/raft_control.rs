@@ -24,9 +24,8 @@ impl Proposer {
     /// first.
     ///
     /// Another change may take effect first. If `leader_discards` reports that the leader then
-    /// drops this one, it is checked and proposed again, within the same request timeout. etcd and
-    /// builds without `/members/in-sync/` may still append it, so under such a leader it is
-    /// proposed only once.
+    /// drops this one, it is checked and proposed again, within the same request timeout. etcd may
+    /// still append it, so under a leader that runs etcd it is proposed only once.
     pub(crate) async fn propose_conf_change<F: Future<Output = bool>>(
         &self,
         mut change: ConfChange,

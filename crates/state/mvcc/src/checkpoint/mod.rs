@@ -11,8 +11,7 @@
 //!    index before they were written. Later removals are recorded in the transaction that deletes
 //!    their rows. So no row is missing from the result.
 //! 3. The result must have as many versions as the backend has rows. So it has no extra versions,
-//!    even if a build without index checkpoints, which records no removals, has compacted the
-//!    backend.
+//!    even if rows were deleted without a record of their removal.
 
 pub(crate) mod file;
 pub(crate) mod removals;
@@ -74,7 +73,7 @@ pub enum CheckpointError {
     /// Rows were deleted without being recorded as removals.
     #[error(
         "the index checkpoint is out of date: it has {versions} revisions, but the backend has \
-         {rows}; this is expected after a build without checkpoints has compacted the backend"
+         {rows}"
     )]
     Outdated { versions: u64, rows: u64 },
     /// The remaining disk space is needed for the backend.

@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The most removals in a record, of at most 14 bytes each. The backend would split a longer value
-/// into pieces, which a build without index checkpoints would leak when it drops the bucket.
+/// into pieces.
 const RECORD_REMOVALS_MAX: usize = thresholds::CHECKPOINT_REMOVALS_MAX;
 /// The most memory that a removal takes in [`Removals`].
 const BYTES_PER_REMOVAL: u64 = 20;

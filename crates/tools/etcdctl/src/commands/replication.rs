@@ -82,10 +82,7 @@ pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> 
 pub(super) fn failure(who: &str, error: &Error) -> Failure {
     Failure::error(match error {
         _ if error.is_unimplemented() => {
-            format!(
-                "{who} does not support this request: it is etcd, an older version of \
-                 oxetcd, or a proxy"
-            )
+            format!("{who} does not support this request: it is etcd or a proxy")
         }
         Error::Status { message, .. } => message.clone(),
         _ => format!("{who} did not respond: {error}"),

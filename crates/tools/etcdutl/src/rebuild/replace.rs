@@ -304,8 +304,7 @@ fn write_snapshot(source: &Source, staged: &Staged, id: MemberId) -> Result<Rece
 }
 
 /// Retries a membership change while the members have not been connected for long enough, or while
-/// the new ID is that of a removed member: etcd and builds without fresh member IDs derive it from
-/// the current second.
+/// the new ID is that of a removed member: etcd derives it from the current second.
 fn with_retries<T>(
     source: &Source,
     change: impl AsyncFn(client::client::Client) -> Result<T, client::error::Error>,

@@ -20,7 +20,7 @@ pub enum Promotion {
     Done(Vec<Member>),
     /// The learner has caught up, and the follower may propose its promotion.
     InSync,
-    /// The leader runs etcd or a build without [`IN_SYNC`], and cannot report on a learner.
+    /// The leader runs etcd, which lacks [`IN_SYNC`], and cannot report on a learner.
     Unsupported,
     /// No response arrived from this URL.
     Unreachable(String),

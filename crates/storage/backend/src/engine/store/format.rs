@@ -1,9 +1,9 @@
 //! The format number of a backend, which is kept among the engine's own records.
 //!
-//! Format 1 had no checksums and no format number, and is refused. A build with the conversion of
-//! format 1 upgrades it to format 2 by recording the last revision without a checksum. Such rows
-//! are still read, until they are compacted. Format 3 adds values in pieces and format 4 compressed
-//! values. A backend gets these numbers with its first such value.
+//! Format 1 had no checksums and no format number, and is refused. A backend that was converted
+//! from it to format 2 records the last revision without a checksum. Such rows are still read,
+//! until they are compacted. Format 3 adds values in pieces and format 4 compressed values. A
+//! backend gets these numbers with its first such value.
 
 use heed::{Database, RwTxn, types::Bytes};
 
@@ -18,7 +18,7 @@ pub(in crate::engine) const FORMAT_WITH_PIECES: u8 = 3;
 pub(in crate::engine) const FORMAT_COMPRESSED: u8 = 4;
 pub(in crate::engine) const FORMAT_KEY: &[u8] = b"format";
 
-/// Raises the format number to at least `format`, so that builds without it refuse the file.
+/// Raises the format number to at least `format`, so that a release without it refuses the file.
 pub(super) fn raise(
     state: Database<'_, Bytes, Bytes>,
     txn: &mut RwTxn<'_>,

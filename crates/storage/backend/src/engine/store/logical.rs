@@ -5,8 +5,8 @@
 //! header for an element. etcd cannot store the same rows in less. It does not depend on the page
 //! size, on compression or on the order of writes, so all members at one index have the same size.
 //!
-//! Each commit updates both in the same transaction as the rows. Builds without them do not, and
-//! the next start notices that and recounts:
+//! Each commit updates both in the same transaction as the rows. If a writer that lacks them has
+//! had the file, the next start notices that and recounts:
 //! - One that knows format 4 keeps a record of another length under the same key. It finds ours
 //!   invalid and overwrites it, so no outdated sum remains. The size in such a record is used if it
 //!   has a stamp.

@@ -7,7 +7,7 @@
 //! The bucket holds a *head* row with the value's length and checksum. The head's own checksum is
 //! the complement of an ordinary row's, so the two cannot be confused. The pieces have a separate
 //! database, keyed by bucket number, row key and piece number. The first large value raises the
-//! backend to format 3, which a build for format 2 refuses to open.
+//! backend to format 3.
 //!
 //! The key of a piece does not contain the length of the row key. A range from the first to the
 //! last piece of `team1` therefore also contains the pieces of `team10`. Use [`is_foreign`] to
@@ -31,8 +31,7 @@ use crate::{
 /// The database name for each generation.
 pub(super) const NAMES: [&str; 2] = ["pieces", "pieces'"];
 /// The length of a new piece. One fits into a small page, and several fill a large one together
-/// with their keys. Readers accept any length: in builds without large pages, a piece filled one
-/// page.
+/// with their keys. Readers accept any length: a stored piece may fill a whole page.
 pub(super) const PIECE_BYTES: usize = thresholds::PAGE_BYTES - 40;
 /// The size of a head: the three fields of [`Head`] and its own checksum.
 pub(super) const HEAD_BYTES: usize = 16;

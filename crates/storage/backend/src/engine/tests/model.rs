@@ -224,7 +224,7 @@ impl Case {
     /// Continues with a copy of the files, as if the process had been killed.
     fn crash(&mut self) {
         if self.draw.below(2) == 0 {
-            // A build without the logical size leaves no valid record of it, so the start recounts.
+            // Without a valid record of the logical size, the start recounts.
             let file = self.lmdb.file();
             let forget = |txn: &mut heed::RwTxn<'_>, key| file.state.delete(txn, key).map(drop);
             file.write(|txn| forget(txn, b"saved".as_slice()).and(forget(txn, b"saved'"))).unwrap();

@@ -87,8 +87,7 @@ impl World {
         self.after(delay + ailing_us, Event::Deliver(Box::new(packet)));
     }
 
-    /// Returns whether the member stands for etcd, or a build before commit 8c6bd7b6, in its
-    /// current life.
+    /// Returns whether the member stands for etcd in its current life.
     fn lacks_fences(&self, member: u64) -> bool {
         self.is_mixed && (member + self.slots[&member].life).is_multiple_of(2)
     }

@@ -1,4 +1,4 @@
-//! Repairs the membership that a build without checked takeovers has imported.
+//! Repairs the membership of a takeover that did not check it against etcd's snapshot and WAL.
 
 use std::path::Path;
 

@@ -183,7 +183,7 @@ fn a_head_cannot_be_confused_with_an_ordinary_row() {
     assert_eq!(seals.open(Bucket::Key, &key, &whole), Some(&row[..12]));
 }
 
-/// The format number rises only when a build for format 2 could no longer read the file.
+/// The format number rises only when a reader of format 2 could no longer read the file.
 #[test]
 fn the_first_large_value_changes_the_format() {
     let dir = tempfile::tempdir().unwrap();

@@ -73,7 +73,7 @@ impl Member {
         fs::read(self.dir.path().join(DATA_NAME)).unwrap()
     }
 
-    /// Leaves the record as a build without the sum writes it.
+    /// Leaves the record without its sum, as 0.1.0 writes it.
     fn drop_sum(&self) {
         let file = self.backend.file();
         let dropped = file.write(|txn| {
