@@ -291,6 +291,3 @@ fn token(response: &[u8]) -> Result<(String, Duration), Failure> {
     let seconds = number("expires_in").into_iter().chain(left).min().unwrap_or(UNKNOWN_LIFETIME_S);
     Ok((for_header(token, "the access token")?, Duration::from_secs(seconds)))
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,5 +1,6 @@
 //! Tests of buckets in directories, and on a test server with injected faults.
 
+mod credentials;
 mod directories;
 mod errors;
 mod google;

@@ -89,7 +89,7 @@ async fn an_interrupted_download_is_resumed() {
     let mut all = Vec::new();
     read_to_end(&mut bucket.read("a").await.unwrap(), &mut all).await;
     assert!(all == pattern(1 << 20));
-    assert!(server.last_header("range").is_some(), "the download was not resumed");
+    assert!(server.take_transcript().contains("\nrange: "), "the download was not resumed");
     server.fail("GET", Fault::CutBody(300_000));
     assert!(bucket.get("a").await.unwrap() == pattern(1 << 20));
 }

@@ -64,8 +64,9 @@ pub(crate) struct State {
     /// Whether uploads need checksums, as on Amazon S3 with a default Object Lock retention.
     /// Otherwise they are rejected, as by some compatible servers.
     pub(crate) requires_checksums: bool,
-    last: Option<(http::request::Parts, Bytes)>,
-    /// Fixed responses, by the prefix of the request line.
+    /// The line, the headers and the start of the body of each request.
+    transcript: String,
+    /// Fixed responses, by the prefix of the request line. The longest prefix applies.
     pages: HashMap<String, String>,
 }
 
@@ -116,13 +117,9 @@ impl Server {
         self.state.lock().faults.push_back((begin, fault));
     }
 
-    pub(crate) fn last_header(&self, name: &str) -> Option<String> {
-        let value = self.state.lock().last.as_ref()?.0.headers.get(name)?.clone();
-        Some(value.to_str().ok()?.to_owned())
-    }
-
-    pub(crate) fn last_body(&self) -> String {
-        String::from_utf8_lossy(&self.state.lock().last.as_ref().expect("a request").1).into_owned()
+    /// Returns the requests since the last call, with a line for each header and for the body.
+    pub(crate) fn take_transcript(&self) -> String {
+        std::mem::take(&mut self.state.lock().transcript)
     }
 
     /// Sets the response to all requests whose line starts with `begin`.
@@ -160,8 +157,7 @@ async fn respond(state: Arc<Mutex<State>>, request: Request<Incoming>) -> io::Re
         }
     }
     let body = Bytes::from(body);
-    state.lock().requests.push(line.clone());
-    state.lock().last = Some((head.clone(), body.clone()));
+    state.lock().record(&line, &head, &body);
     let cut = || io::Error::other("cut");
     match fault {
         Some(Fault::Error(status, code, message)) => return Ok(refuse(status, code, message)),
@@ -216,8 +212,18 @@ fn reply(status: u16, body: impl Into<Bytes>) -> Reply {
 }
 
 impl State {
+    fn record(&mut self, line: &str, head: &http::request::Parts, body: &[u8]) {
+        self.requests.push(line.to_owned());
+        self.transcript += &format!("{line}\n");
+        for (name, value) in &head.headers {
+            self.transcript += &format!("{name}: {}\n", String::from_utf8_lossy(value.as_bytes()));
+        }
+        self.transcript += &format!("{}\n", String::from_utf8_lossy(&body[..body.len().min(1024)]));
+    }
+
     fn serve(&mut self, line: &str, head: &http::request::Parts, body: Bytes) -> Reply {
-        if let Some(page) = self.pages.iter().find(|(begin, _)| line.starts_with(begin.as_str())) {
+        let pages = self.pages.iter().filter(|(begin, _)| line.starts_with(begin.as_str()));
+        if let Some(page) = pages.max_by_key(|(begin, _)| begin.len()) {
             return reply(200, page.1.clone());
         }
         let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
