@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, fmt};
 
+use reqsign_core::StaticEnv;
+
 /// The environment variables and services from which credentials may come. The default has none, so
 /// a test that forgets its credentials fails instead of using those of its machine.
 #[derive(Clone, Default)]
@@ -36,6 +38,13 @@ impl Options {
     /// Returns a variable, unless it is unset or empty.
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Returns the variables that are not empty, without the white space around their values.
+    pub(crate) fn for_providers(&self) -> StaticEnv {
+        let set = self.variables.iter().filter(|(_, value)| !value.is_empty());
+        let envs = set.map(|(name, value)| (name.clone(), value.trim().to_owned())).collect();
+        StaticEnv { envs, home_dir: None }
     }
 }
 

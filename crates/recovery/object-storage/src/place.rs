@@ -55,7 +55,7 @@ pub(crate) struct Place {
     /// for how long a request is retried.
     pub(crate) timeout: Duration,
     pub(crate) credentials: Option<Given>,
-    pub(crate) credentials_file: Option<PathBuf>,
+    pub(crate) credentials_file: Option<String>,
     /// The section of Amazon's credentials file.
     pub(crate) profile: Option<String>,
     pub(crate) account: Option<String>,
@@ -213,7 +213,7 @@ impl Place {
             "kms-key" => self.kms_key = text(),
             "timeout" => self.timeout = time(&value)?,
             "credentials" => self.credentials = Some(given(&value)?),
-            "credentials-file" => self.credentials_file = text().map(PathBuf::from),
+            "credentials-file" => self.credentials_file = text(),
             "profile" => self.profile = text(),
             "account" => self.account = text(),
             _ => return Err(self.unknown(name)),

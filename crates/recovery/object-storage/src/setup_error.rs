@@ -46,6 +46,4 @@ pub(crate) enum SetupError {
          correct one of them, or set endpoint= in the URL"
     )]
     OtherAccount { wanted: String, named: String },
-    #[error("AZURE_CLIENT_ID and the related variables are not a valid configuration")]
-    InvalidApplication,
 }

@@ -12,7 +12,7 @@ use object_store::{
 };
 
 use crate::{
-    credentials::{AmazonKeys, AzureKeys, GoogleKeys},
+    credentials::{self, Keys},
     error::{Error, Kind},
     options::Options,
     place::{Given, Place, Provider},
@@ -55,7 +55,7 @@ impl Store {
 }
 
 /// Turns off the library's retries, because this crate's clients make their own.
-pub(crate) fn no_retries() -> RetryConfig {
+fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
@@ -93,7 +93,10 @@ fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, SetupEr
             let none = AwsCredential { key_id, secret_key, token: None };
             builder.with_skip_signature(true).with_credentials(empty_credentials(none))
         }
-        _ => builder.with_credentials(Arc::new(AmazonKeys::find(place, region, options)?)),
+        _ => {
+            let source = credentials::amazon::find(place, region, options)?;
+            builder.with_credentials(Keys::new(source, place, options))
+        }
     };
 
     let encryption = [("server_side_encryption", &place.sse), ("sse_kms_key_id", &place.kms_key)];
@@ -153,17 +156,21 @@ fn google(place: &Place, options: &Options, root: Path) -> Result<Store, SetupEr
             let none = GcpCredential { bearer: String::new() };
             builder.with_skip_signature(true).with_credentials(empty_credentials(none))
         }
-        _ => builder.with_credentials(Arc::new(GoogleKeys::find(place, options, &client)?)),
+        _ => {
+            let source = credentials::google::find(place, options, &client)?;
+            builder.with_credentials(Keys::new(source, place, options))
+        }
     };
     Ok(Store::new(builder.build()?, Some(client), root))
 }
 
 fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, SetupError> {
-    let keys = match place.credentials {
+    let source = match place.credentials {
         Some(Given::Anonymous) => None,
-        _ => Some(AzureKeys::find(place, options)?),
+        _ => Some(credentials::azure::find(place, options)?),
     };
-    let (named, its_endpoint) = keys.as_ref().map(AzureKeys::location).unwrap_or_default();
+    let location = source.as_ref().map(|source| source.location(options));
+    let (named, its_endpoint) = location.unwrap_or_default();
     if let (Some(wanted), Some(named), None) = (&place.account, &named, &place.endpoint)
         && wanted != named
     {
@@ -188,12 +195,12 @@ fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, SetupErr
         .with_retry(no_retries())
         .with_disable_tagging(true)
         .with_http_connector(client.clone());
-    builder = match keys {
+    builder = match source {
         None => {
             let none = AzureCredential::BearerToken(String::new());
             builder.with_skip_signature(true).with_credentials(empty_credentials(none))
         }
-        Some(keys) => builder.with_credentials(Arc::new(keys)),
+        Some(source) => builder.with_credentials(Keys::new(source, place, options)),
     };
     Ok(Store::new(builder.build()?, Some(client), root))
 }

@@ -1,92 +1,85 @@
 //! Credentials for Azure: an account key, a SAS token, a connection string, workload identity, an
 //! application's secret, or the instance metadata service.
+//!
+//! Connection strings are parsed here, because neither library returns their endpoint.
 
-use std::{path::PathBuf, sync::Arc};
-
-use async_trait::async_trait;
-use http::Request;
-use object_store::{
-    CredentialProvider,
-    azure::{
-        AzureAccessKey, AzureCredential, AzureCredentialProvider, MicrosoftAzureBuilder, split_sas,
-    },
+use object_store::azure::{AzureAccessKey, AzureCredential, split_sas};
+use reqsign_azure_storage::{
+    ClientSecretCredentialProvider as ClientSecret, Credential, ImdsCredentialProvider as Instance,
+    WorkloadIdentityCredentialProvider as WorkloadIdentity,
 };
 
-use super::{Fresh, Issuer, Renewed, for_header, no_keys, read_file, reason};
+use super::{Access, Fresh, access::read_file, for_header, no_instance_credentials};
 use crate::{
     options::Options,
     place::{Given, Place},
-    requests::{Client, Failure},
+    requests::Failure,
     setup_error::SetupError,
 };
 
 const METADATA: &str = "http://169.254.169.254";
 
 const CONNECTION: &str = "AZURE_STORAGE_CONNECTION_STRING";
+const VARIABLES: [&str; 4] = [
+    "AZURE_STORAGE_KEY",
+    "AZURE_STORAGE_ACCOUNT_KEY",
+    "AZURE_STORAGE_SAS_TOKEN",
+    "AZURE_STORAGE_SAS_KEY",
+];
 
-const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or add credentials-file=FILE to the \
-     URL, where FILE contains the account key or SAS token";
+const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or add \
+    credentials-file=FILE to the URL, where FILE contains the account key or SAS token";
 
-#[derive(Debug)]
-enum Source {
+pub(crate) enum Source {
     /// A variable that holds a key, a SAS token or a connection string.
     Variable(&'static str),
     /// A file that holds any of these.
-    File(PathBuf),
-    /// Microsoft Entra ID, which issues tokens in exchange for another token or a secret.
-    Directory(AzureCredentialProvider),
+    File(String),
+    WorkloadIdentity,
+    ClientSecret,
     Instance {
         url: String,
     },
 }
 
-#[derive(Debug)]
-pub(crate) struct AzureKeys {
-    source: Source,
-    options: Options,
-    kept: Renewed<AzureCredential>,
+/// Selects the source without sending a request. The error lists the settings to try.
+pub(crate) fn find(place: &Place, options: &Options) -> Result<Source, SetupError> {
+    let has = |name: &str| options.variable(name).is_some();
+    let variable = VARIABLES.into_iter().find(|name| has(name)).map(Source::Variable);
+    let connection = has(CONNECTION).then_some(Source::Variable(CONNECTION));
+    let file = place.credentials_file.clone().map(Source::File);
+    let application = application(options);
+    let application = application.filter(|_| has("AZURE_CLIENT_ID") && has("AZURE_TENANT_ID"));
+    let instance = super::metadata(place, options, "AZURE_POD_IDENTITY_AUTHORITY_HOST", METADATA)
+        .map(|host| Source::Instance { url: format!("{host}/metadata/identity/oauth2/token") });
+
+    let source = match place.credentials {
+        Some(Given::Environment) => variable.or(connection),
+        Some(Given::File) => file,
+        Some(Given::WebIdentity) => application,
+        Some(Given::Instance) => instance,
+        Some(Given::Container | Given::Anonymous) => {
+            return Err(SetupError::UnsupportedCredentials("az"));
+        }
+        None => file.or(variable).or(application).or(instance).or(connection),
+    };
+    source.ok_or(SetupError::NoCredentials { advice: ADVICE })
 }
 
-impl AzureKeys {
-    /// Selects the source without sending a request. The error lists the settings to try.
-    pub(crate) fn find(place: &Place, options: &Options) -> Result<AzureKeys, SetupError> {
-        const VARIABLES: [&str; 4] = [
-            "AZURE_STORAGE_KEY",
-            "AZURE_STORAGE_ACCOUNT_KEY",
-            "AZURE_STORAGE_SAS_TOKEN",
-            "AZURE_STORAGE_SAS_KEY",
-        ];
-        let variable = VARIABLES.into_iter().find(|name| options.variable(name).is_some());
-        let variable = variable.map(Source::Variable);
-        let connection = options.variable(CONNECTION).map(|_| Source::Variable(CONNECTION));
-        let file = place.credentials_file.clone().map(Source::File);
+/// Returns how an application proves its identity to Microsoft Entra ID.
+fn application(options: &Options) -> Option<Source> {
+    let federated =
+        options.variable("AZURE_FEDERATED_TOKEN_FILE").map(|_| Source::WorkloadIdentity);
+    federated.or(options.variable("AZURE_CLIENT_SECRET").map(|_| Source::ClientSecret))
+}
 
-        let source = match place.credentials {
-            Some(Given::Environment) => variable.or(connection),
-            Some(Given::File) => file,
-            Some(Given::WebIdentity) => directory(place, options)?,
-            Some(Given::Instance) => instance(place, options),
-            Some(Given::Container | Given::Anonymous) => {
-                return Err(SetupError::UnsupportedCredentials("az"));
-            }
-            None => match file.or(variable) {
-                Some(source) => Some(source),
-                None => {
-                    directory(place, options)?.or_else(|| instance(place, options)).or(connection)
-                }
-            },
-        };
-
-        let source = source.ok_or(SetupError::NoCredentials { advice: ADVICE })?;
-        Ok(AzureKeys { source, options: options.clone(), kept: Renewed::default() })
-    }
-
+impl Source {
     /// Returns the account and the endpoint that the source names, if it is a connection string.
-    pub(crate) fn location(&self) -> (Option<String>, Option<String>) {
-        let text = match &self.source {
-            Source::Variable(name) => self.options.variable(name).map(str::to_owned),
+    pub(crate) fn location(&self, options: &Options) -> (Option<String>, Option<String>) {
+        let text = match self {
+            Source::Variable(name) => options.variable(name).map(str::to_owned),
             Source::File(path) => read_file(path).ok(),
-            Source::Directory(_) | Source::Instance { .. } => None,
+            Source::WorkloadIdentity | Source::ClientSecret | Source::Instance { .. } => None,
         };
         let text = bare(text.as_deref().unwrap_or_default());
         let account = setting(text, "AccountName");
@@ -99,109 +92,47 @@ impl AzureKeys {
         let of_endpoint = || endpoint.as_deref()?.split_once("://")?.1.split('.').next();
         (account.or_else(of_endpoint).map(str::to_owned), endpoint)
     }
+}
 
-    async fn fetch(&self) -> Result<Fresh<AzureCredential>, Failure> {
-        match &self.source {
+impl super::Source for Source {
+    type Keys = AzureCredential;
+
+    async fn fetch(&self, access: &Access) -> Result<Fresh<AzureCredential>, Failure> {
+        let refused = |why| {
+            Failure::Keys(format!(
+                "failed to get credentials from Microsoft Entra ID: {why}; check AZURE_CLIENT_ID, \
+                 AZURE_TENANT_ID and the credentials that the application trusts"
+            ))
+        };
+        let issued = match self {
             Source::Variable(name) => {
-                let text = self.options.variable(name).unwrap_or_default();
-                Ok(Fresh::of_file(credential(text, name)?))
+                let text = access.options().variable(name).unwrap_or_default();
+                return Ok(Fresh::new(credential(text, name)?, None));
             }
             Source::File(path) => {
-                let keys = credential(&read_file(path)?, &path.display().to_string())?;
-                Ok(Fresh::of_file(keys))
+                return Ok(Fresh::new(credential(&read_file(path)?, path)?, None));
             }
-            Source::Directory(provider) => directory_token(provider).await,
-            Source::Instance { url } => self.instance_token(url).await,
-        }
-    }
+            Source::WorkloadIdentity => access.ask(&WorkloadIdentity::new()).await.map_err(refused),
+            Source::ClientSecret => access.ask(&ClientSecret::new()).await.map_err(refused),
+            Source::Instance { url } => instance_token(url, access.clone()).await,
+        };
 
-    async fn instance_token(&self, url: &str) -> Result<Fresh<AzureCredential>, Failure> {
-        let mut query =
-            "api-version=2018-02-01&resource=https%3A%2F%2Fstorage.azure.com".to_owned();
-        // On a machine with several identities, the variable selects one. Together with a
-        // secret or a token file, it names an application instead.
-        let of_application = ["AZURE_CLIENT_SECRET", "AZURE_FEDERATED_TOKEN_FILE"]
-            .iter()
-            .any(|name| self.options.variable(name).is_some());
-        if let Some(id) = self.options.variable("AZURE_CLIENT_ID")
-            && !of_application
-        {
-            query += "&client_id=";
-            query.extend(url::form_urlencoded::byte_serialize(id.as_bytes()));
-        }
-
-        let url = format!("{url}/metadata/identity/oauth2/token");
-        let request = Request::get(format!("{url}?{query}")).header("metadata", "true");
-        let (token, time) = Issuer::instance_token(request, &url, ADVICE).await?;
-        Ok(Fresh::lasting(AzureCredential::BearerToken(token), time))
+        let Credential::BearerToken { token, expires_in } = issued? else {
+            unreachable!("these providers issue only bearer tokens");
+        };
+        let token = for_header(&token, "the access token")?;
+        Ok(Fresh::new(AzureCredential::BearerToken(token), expires_in))
     }
 }
 
-#[async_trait]
-impl CredentialProvider for AzureKeys {
-    type Credential = AzureCredential;
-
-    async fn get_credential(&self) -> object_store::Result<Arc<AzureCredential>> {
-        self.kept.get(self.fetch()).await.map_err(no_keys)
+async fn instance_token(url: &str, mut access: Access) -> Result<Credential, Failure> {
+    // On a machine with several identities, the variable selects one. Together with a secret or a
+    // token file, it names an application instead.
+    if application(access.options()).is_some() {
+        access.trust.options = access.trust.options.with("AZURE_CLIENT_ID", "");
     }
-}
-
-fn directory(place: &Place, options: &Options) -> Result<Option<Source>, SetupError> {
-    let (Some(id), Some(tenant)) =
-        (options.variable("AZURE_CLIENT_ID"), options.variable("AZURE_TENANT_ID"))
-    else {
-        return Ok(None);
-    };
-
-    let builder = MicrosoftAzureBuilder::new()
-        .with_account("none")
-        .with_container_name("none")
-        .with_client_id(id)
-        .with_tenant_id(tenant);
-    let file = options.variable("AZURE_FEDERATED_TOKEN_FILE");
-    let builder = match (file, options.variable("AZURE_CLIENT_SECRET")) {
-        (Some(file), _) => builder.with_federated_token_file(file),
-        (None, Some(secret)) => builder.with_client_secret(secret),
-        (None, None) => return Ok(None),
-    };
-
-    let host = options.variable("AZURE_AUTHORITY_HOST");
-    let client = Client::of(place, host.unwrap_or("https://"), options)?;
-    let builder = builder
-        .with_retry(crate::store::no_retries())
-        .with_http_connector(Issuer { client, limit: super::FETCH_LIMIT });
-    let builder = match host {
-        Some(host) => builder.with_authority_host(host.trim_end_matches('/')),
-        None => builder,
-    };
-
-    let store = builder.build();
-    let store = store.map_err(|_| SetupError::InvalidApplication)?;
-    Ok(Some(Source::Directory(store.credentials().clone())))
-}
-
-async fn directory_token(
-    provider: &AzureCredentialProvider,
-) -> Result<Fresh<AzureCredential>, Failure> {
-    let failed = |error: object_store::Error| {
-        let why = reason(&error);
-        let advice = "check AZURE_CLIENT_ID, AZURE_TENANT_ID and the credentials that the \
-                         application trusts";
-        Failure::Keys(format!("failed to get credentials from Microsoft Entra ID: {why}; {advice}"))
-    };
-    let keys = provider.get_credential().await.map_err(failed)?;
-
-    let AzureCredential::BearerToken(token) = &*keys else {
-        return Err(Failure::Keys("Microsoft Entra ID did not return a token".to_owned()));
-    };
-    let token = for_header(token, "the token")?;
-    Ok(Fresh::of_library(AzureCredential::BearerToken(token)))
-}
-
-fn instance(place: &Place, options: &Options) -> Option<Source> {
-    let given = options.variable("AZURE_POD_IDENTITY_AUTHORITY_HOST");
-    let url = given.or(super::asks_metadata(place, options).then_some(METADATA))?;
-    Some(Source::Instance { url: url.trim_end_matches('/').to_owned() })
+    let token = access.ask(&Instance::new().with_endpoint(url)).await;
+    token.map_err(|why| no_instance_credentials(url, &why, ADVICE))
 }
 
 /// Returns one value from a connection string, which has the form `Name=value;Name=value`.
@@ -267,6 +198,14 @@ mod tests {
         }
         let error = credential("token: sv=1&sig=x", "the file").unwrap_err().to_string();
         assert!(error.contains("is not a valid"), "{error}");
+    }
+
+    #[test]
+    fn the_endpoint_of_a_connection_string_follows_from_its_suffix() {
+        let text = "DefaultEndpointsProtocol=https;AccountName=a;EndpointSuffix=test";
+        let options = Options::default().with(CONNECTION, text);
+        let (account, endpoint) = Source::Variable(CONNECTION).location(&options);
+        assert_eq!([account.unwrap(), endpoint.unwrap()], ["a", "https://a.blob.test"]);
     }
 
     #[test]

@@ -134,8 +134,9 @@ impl Refusal {
     /// Whether the request may succeed if it is sent again. Amazon reports some such failures with
     /// status 400 or 200, and passes on those of its key service with the prefix `KMS.`.
     pub(crate) fn is_transient(&self) -> bool {
-        const CODES: [&str; 9] = [
+        const CODES: [&str; 10] = [
             "BandwidthLimitExceeded",
+            "IDPCommunicationError",
             "InternalError",
             "LimitExceeded",
             "PriorRequestNotComplete",
@@ -148,7 +149,8 @@ impl Refusal {
         let code = self.code.trim_start_matches("KMS.").trim_end_matches("Exception");
         let is_named = CODES.contains(&code) || code.contains("Throttl");
 
-        let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT];
+        // Azure's metadata service responds with 410 while it is being updated.
+        let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT, StatusCode::GONE];
         let never = [StatusCode::NOT_IMPLEMENTED, StatusCode::INSUFFICIENT_STORAGE];
         let status = self.status;
         is_named || busy.contains(&status) || status.is_server_error() && !never.contains(&status)

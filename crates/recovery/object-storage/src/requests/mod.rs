@@ -38,7 +38,7 @@ use parking_lot::Mutex;
 
 use crate::{
     options::Options,
-    place::{Place, Provider, TIMEOUT},
+    place::{Place, Provider},
     progress::Progress,
     setup_error::SetupError,
 };
@@ -52,7 +52,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size limit for a successful response that may contain an error.
 const OUTCOME_MAX_BYTES: usize = 64 << 10;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Trust {
     /// The CA bundle that verifies the server. The default is the system's.
     pub(crate) ca: Option<PathBuf>,
@@ -65,7 +65,7 @@ pub(crate) struct Trust {
 #[derive(Clone)]
 pub(crate) struct Client {
     inner: Arc<Inner>,
-    /// For how long the library's requests are retried.
+    /// For how long requests are retried.
     timeout: Duration,
 }
 
@@ -96,14 +96,15 @@ impl Client {
             skip_verify: place.insecure_skip_verify,
             options: options.clone(),
         };
-        Ok(Client {
-            timeout: place.timeout,
-            ..Client::new(&trust, endpoint.starts_with("https:"))?
-        })
+        Client::new(&trust, endpoint.starts_with("https:"), place.timeout)
     }
 
     /// Reads the CA bundle if requests will be encrypted. It opens no connection yet.
-    pub(crate) fn new(trust: &Trust, encrypted: bool) -> Result<Client, SetupError> {
+    pub(crate) fn new(
+        trust: &Trust,
+        encrypted: bool,
+        timeout: Duration,
+    ) -> Result<Client, SetupError> {
         let options = tls::ClientOptions {
             trusted_ca_file: trust.ca.clone(),
             insecure_skip_verify: trust.skip_verify,
@@ -124,7 +125,7 @@ impl Client {
             has_responded: AtomicBool::new(false),
             clock: Mutex::default(),
         };
-        Ok(Client { inner: Arc::new(inner), timeout: TIMEOUT })
+        Ok(Client { inner: Arc::new(inner), timeout })
     }
 
     /// The server's clock at its latest response.
@@ -138,7 +139,7 @@ impl Client {
     }
 
     /// Sends a request. An error response is a failure.
-    pub(crate) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let guarded =
             self.inner.guards_completion.load(Ordering::Relaxed) && completes_upload(&request);
         if !guarded {

@@ -1,4 +1,5 @@
-//! Repeats a request to a bucket's server. The library repeats none, and no caller has to.
+//! Repeats a request to a bucket's server, or to a service that issues credentials. The libraries
+//! repeat none, and no caller has to.
 //!
 //! Every request of this crate may be sent twice, because a writer checks afterwards whether the
 //! stored object is its own.
@@ -26,7 +27,7 @@ pub(crate) async fn pause(waited: Duration) {
 impl Client {
     /// Sends a request until it succeeds, fails for good, or has been failing for `timeout=`. An
     /// attempt fails if it makes no progress for `limit`.
-    pub(super) async fn persist(
+    pub(crate) async fn persist(
         &self,
         request: HttpRequest,
         limit: Duration,

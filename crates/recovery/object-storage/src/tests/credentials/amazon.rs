@@ -5,7 +5,7 @@ use super::*;
 const KEYS: &str = r#"{"Code":"Success","AccessKeyId":"temporary","SecretAccessKey":"hush",
     "Token":"$TOKEN","Expiration":"$END"}"#;
 
-const WEB_IDENTITY: Chain = Chain {
+pub(super) const WEB_IDENTITY: Chain = Chain {
     url: "s3://b?",
     variables: &[
         ("AWS_ENDPOINT_URL_STS", "http://$HOST"),
@@ -28,7 +28,7 @@ const WEB_IDENTITY: Chain = Chain {
     advice: "check AWS_ROLE_ARN",
 };
 
-const POD_IDENTITY: Chain = Chain {
+pub(super) const POD_IDENTITY: Chain = Chain {
     url: "s3://b?",
     variables: &[
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://$HOST/v1/keys"),
@@ -128,11 +128,36 @@ async fn the_metadata_service_can_be_disabled() {
 }
 
 #[tokio::test]
-async fn a_token_file_may_have_a_byte_order_mark_and_white_space() {
-    for chain in [WEB_IDENTITY, POD_IDENTITY] {
-        let (cloud, bucket) = chain.start(3600).await;
-        cloud.write("token", "\u{feff} hush-proof-1 \r\n");
-        chain.expect(&cloud, &bucket, 1).await;
+async fn a_session_token_that_never_arrives_points_to_the_hop_limit() {
+    let (cloud, bucket) = Chain { url: "s3://b?timeout=100ms", ..INSTANCE }.start(3600).await;
+    (0..2).for_each(|_| cloud.service.fail("PUT /latest/api/token", Fault::Hang));
+    let refusal = cloud.refusal(&bucket).await;
+    assert!(refusal.contains("HttpPutResponseHopLimit"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_file_hides_the_container_endpoint_only_if_its_profile_is_meant() {
+    let (cloud, _) = POD_IDENTITY.start(3600).await;
+    let variables = [POD_IDENTITY.variables, &[("HOME", "$DIR")]].concat();
+    let open = |text: &str, variables: &[(&str, &str)]| {
+        cloud.write(".aws/credentials", text);
+        cloud.open("s3://b?", variables).unwrap()
+    };
+    let other = profile("other", "o");
+    for text in [&other, "[default]\nregion=eu-1\n", ""] {
+        cloud.expect(&open(text, &variables), "Credential=temporary/").await;
+    }
+    cloud.expect(&open(&profile("default", "d"), &variables), "Credential=d/").await;
+
+    let named = [&variables[..], &[("AWS_PROFILE", "none")]].concat();
+    for (text, variables, why) in [
+        (&*other, &named[..], "has no profile none"),
+        (&other, &[("HOME", "$DIR")], "has no profile default"),
+        ("[default]\ncredential_process=hush\n", &variables, "are not supported"),
+        ("[default]\nhush\n", &variables, "on line 2"),
+    ] {
+        let refusal = cloud.refusal(&open(text, variables)).await;
+        assert!(refusal.contains(why), "{refusal}");
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 
 const URL: &str = "az://b?account=a";
 
-const WORKLOAD_IDENTITY: Chain = Chain {
+pub(super) const WORKLOAD_IDENTITY: Chain = Chain {
     url: URL,
     variables: &[
         ("AZURE_AUTHORITY_HOST", "http://$HOST/"),
@@ -21,7 +21,7 @@ const WORKLOAD_IDENTITY: Chain = Chain {
     advice: "check AZURE_CLIENT_ID, AZURE_TENANT_ID",
 };
 
-const MANAGED_IDENTITY: Chain = Chain {
+pub(super) const MANAGED_IDENTITY: Chain = Chain {
     url: URL,
     variables: &[
         ("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://$HOST"),

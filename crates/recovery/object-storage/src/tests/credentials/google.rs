@@ -6,7 +6,7 @@ use super::*;
 
 const TOKEN: &str = r#"{"access_token":"$TOKEN","expires_in":$SECONDS,"token_type":"Bearer"}"#;
 
-const EXTERNAL_ACCOUNT: Chain = Chain {
+pub(super) const EXTERNAL_ACCOUNT: Chain = Chain {
     url: "gs://b?credentials=environment",
     variables: &[("GOOGLE_APPLICATION_CREDENTIALS", "$DIR/account.json")],
     files: &[(

@@ -18,6 +18,13 @@ use crate::{Bucket, Kind, Options};
 /// How long a replaced credentials file may go unnoticed.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
+const READ_TOKEN_FILES: [Chain; 4] = [
+    amazon::WEB_IDENTITY,
+    amazon::POD_IDENTITY,
+    azure::WORKLOAD_IDENTITY,
+    google::EXTERNAL_ACCOUNT,
+];
+
 struct Cloud {
     storage: Server,
     service: Server,
@@ -139,17 +146,13 @@ impl Chain {
     async fn check_renewal(&self) {
         let (cloud, bucket) = self.start(200).await;
         self.expect(&cloud, &bucket, 1).await;
-        let approach_expiry = async || {
-            // The library asks at most once in 100 ms of real time.
-            tokio::time::sleep(Duration::from_millis(110)).await;
-            skip(Duration::from_secs(150)).await;
-        };
+        let approach_expiry = || skip(Duration::from_secs(150));
         self.issue(&cloud, 2, 200);
         approach_expiry().await;
         self.expect(&cloud, &bucket, 2).await;
 
         // The token outlasts a failed renewal, but is not used after its end.
-        cloud.service.page(self.request, "this is no token");
+        cloud.service.page(self.request, "hush, this is no token");
         approach_expiry().await;
         self.expect(&cloud, &bucket, 2).await;
         approach_expiry().await;
@@ -201,5 +204,77 @@ async fn an_unusable_credentials_file_is_named() {
             let refusal = cloud.refusal(&bucket).await;
             assert!(refusal.contains(why), "{refusal}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_token_file_may_have_a_byte_order_mark_and_white_space() {
+    for chain in READ_TOKEN_FILES {
+        let (cloud, bucket) = chain.start(3600).await;
+        cloud.write("token", "\u{feff} hush-proof-1 \r\n");
+        chain.expect(&cloud, &bucket, 1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_missing_token_file_is_named() {
+    for chain in READ_TOKEN_FILES {
+        let (cloud, bucket) = chain.start(3600).await;
+        std::fs::remove_file(cloud.expand("$DIR/token")).unwrap();
+        let refusal = cloud.refusal(&bucket).await;
+        assert!(refusal.contains("/token: no such file"), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn the_transient_refusals_of_amazon_and_azure_are_retried() {
+    for (chain, fault) in [
+        (amazon::WEB_IDENTITY, Fault::Error(400, "IDPCommunicationError", "later")),
+        (azure::MANAGED_IDENTITY, Fault::Error(410, "", "later")),
+    ] {
+        let (cloud, bucket) = chain.start(3600).await;
+        cloud.service.fail(chain.request, fault);
+        chain.expect(&cloud, &bucket, 1).await;
+    }
+}
+
+#[tokio::test]
+async fn credentials_are_tried_although_the_local_clock_is_past_their_end() {
+    let (cloud, bucket) = amazon::POD_IDENTITY.start(0).await;
+    amazon::POD_IDENTITY.expect(&cloud, &bucket, 1).await;
+}
+
+#[tokio::test]
+async fn the_tls_settings_of_the_url_do_not_apply_to_a_service_that_issues_credentials() {
+    let cloud = Cloud::start().await;
+    let hosts = ["127.0.0.1".to_owned()];
+    let files = tls::self_signed::open(cloud.directory.path(), &hosts, 1).unwrap();
+    let bundle = files.cert.display().to_string();
+    let ca = format!("ca={bundle}");
+    let acceptor = tls::Acceptor::tls(tls::ServerOptions::new(files.cert, files.key)).unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let service = format!("https://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            drop(acceptor.accept(socket).await);
+        }
+    });
+
+    cloud.write("token", "hush");
+    for (chain, name) in [
+        (amazon::WEB_IDENTITY, "AWS_ENDPOINT_URL_STS"),
+        (azure::WORKLOAD_IDENTITY, "AZURE_AUTHORITY_HOST"),
+    ] {
+        let variables = [chain.variables, &[(name, &service)]].concat();
+        for setting in [&ca, "insecure-skip-verify=true"] {
+            let bucket = cloud.open(&format!("{}&{setting}", chain.url), &variables).unwrap();
+            let refusal = cloud.refusal(&bucket).await;
+            assert!(refusal.contains("certificate"), "{refusal}");
+        }
+
+        // Amazon's variable applies to all of its services, so there the handshake succeeds.
+        let variables = [&variables[..], &[("AWS_CA_BUNDLE", &bundle)]].concat();
+        let refusal = cloud.refusal(&cloud.open(chain.url, &variables).unwrap()).await;
+        assert_eq!(refusal.contains("certificate"), chain.url.starts_with("az"), "{refusal}");
     }
 }
