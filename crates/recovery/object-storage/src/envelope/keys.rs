@@ -64,7 +64,7 @@ impl Keys {
     /// Parses the text of a key file. The error never quotes it.
     pub fn parse(text: &str) -> Result<Keys, String> {
         let mut keys = Keys::default();
-        for (line, number) in text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..) {
+        for (line, number) in text.lines().map(str::trim).zip(1..) {
             if !line.is_empty() && !line.starts_with('#') {
                 keys.add(line).map_err(|why| format!("line {number} {why}"))?;
             }
@@ -170,8 +170,10 @@ mod tests {
     #[test]
     fn case_line_endings_and_a_byte_order_mark_do_not_matter() {
         let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
+        let file = tempfile::NamedTempFile::new().unwrap();
         for text in [windows, FILE.to_lowercase(), public(FILE).to_uppercase()] {
-            assert_eq!(Keys::parse(&text).unwrap().recipients(), [public(FILE)]);
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(Keys::read(file.path()).unwrap().recipients(), [public(FILE)]);
         }
     }
 

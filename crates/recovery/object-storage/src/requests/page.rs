@@ -36,8 +36,7 @@ impl Listing {
     pub(super) fn check(&self, page: &[u8]) -> Result<Vec<u8>, Failure> {
         // The name of a foreign object may be anything, and must not hide ours.
         let page = String::from_utf8_lossy(page);
-        let page = page.strip_prefix('\u{feff}').unwrap_or(&page);
-        let mut reader = Reader::from_str(page);
+        let mut reader = Reader::from_str(&page);
         reader.config_mut().expand_empty_elements = true;
         // For each open element, the offsets of its start tag and of its contents.
         let mut open = Vec::new();
@@ -49,9 +48,10 @@ impl Listing {
         let mut name = None;
 
         loop {
-            let before = reader.buffer_position() as usize;
+            // The reader skips Azure's byte order mark, but leaves it out of its own positions.
+            let before = page.len() - reader.get_ref().len();
             let event = reader.read_event();
-            let after = reader.buffer_position() as usize;
+            let after = page.len() - reader.get_ref().len();
             let tag = match event {
                 Ok(Event::Start(tag))
                     if !open.is_empty() || self.is_root(tag.local_name().as_ref()) =>
