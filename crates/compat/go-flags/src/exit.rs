@@ -26,13 +26,11 @@ pub struct Failure {
     pub message: String,
     /// What to change, if the type of the cause has told that. It is not part of the message.
     pub hint: Option<&'static str>,
-    /// Where the advice in `message` begins.
-    advice_at: Option<usize>,
 }
 
 impl Failure {
     pub fn new(code: Code, message: impl ToString) -> Failure {
-        Failure { code: code as u8, message: message.to_string(), hint: None, advice_at: None }
+        Failure { code: code as u8, message: message.to_string(), hint: None }
     }
 
     pub fn error(message: impl ToString) -> Failure {
@@ -41,7 +39,7 @@ impl Failure {
 
     /// Creates a failure without a message, for an error that has already been reported.
     pub fn silent(code: u8) -> Failure {
-        Failure { code, message: String::new(), hint: None, advice_at: None }
+        Failure { code, message: String::new(), hint: None }
     }
 
     pub fn bad_args(message: impl ToString) -> Failure {
@@ -60,19 +58,8 @@ impl Failure {
         ExitCode::from(self.code)
     }
 
-    /// Appends advice as a further sentence.
-    pub fn with_advice(self, advice: &str) -> Failure {
-        let message = format!("{}. {advice}", self.message);
-        Failure { advice_at: Some(self.message.len()), message, ..self }
-    }
-
     pub fn with_hint(self, hint: &'static str) -> Failure {
         Failure { hint: Some(hint), ..self }
-    }
-
-    /// Returns the message up to its advice, for a command to which that does not apply.
-    pub fn without_advice(&self) -> &str {
-        self.advice_at.and_then(|at| self.message.get(..at)).unwrap_or(&self.message)
     }
 
     pub fn with_code(self, code: u8) -> Failure {

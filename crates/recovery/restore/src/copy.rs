@@ -16,10 +16,9 @@ use backend::{
     Backend, Bucket, ValueOrDigest,
     bbolt::{Db, Plan, Source, Writer},
 };
-use go_flags::exit::Failure;
 use vfs::os::WriteBehind;
 
-use crate::{Reporter, fetch::file_error};
+use crate::{Error, Reporter, fetch::file_error};
 
 /// A file with more buckets than this is not an etcd database.
 const BUCKETS_MAX: usize = 1000;
@@ -27,19 +26,19 @@ const BUCKETS_MAX: usize = 1000;
 const FORGET_BYTES: usize = 64 << 20;
 
 /// Receives the key and the value of an entry.
-pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Failure> + 'a;
+pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Error> + 'a;
 
-pub type VisitWithDigests<'a> = dyn FnMut(&[u8], ValueOrDigest<'_>) -> Result<(), Failure> + 'a;
+pub type VisitWithDigests<'a> = dyn FnMut(&[u8], ValueOrDigest<'_>) -> Result<(), Error> + 'a;
 
 /// The source of a copy.
 pub trait Rows {
-    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure>;
+    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Error>;
 
     /// Visits the entries of a bucket in order. A missing bucket has none.
-    fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure>;
+    fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;
 
     /// Scans the `key` bucket, but does not read the values whose digests are known.
-    fn scan_with_digests(&self, visit: &mut VisitWithDigests<'_>) -> Result<(), Failure> {
+    fn scan_with_digests(&self, visit: &mut VisitWithDigests<'_>) -> Result<(), Error> {
         self.scan(Bucket::Key.name().as_bytes(), &mut |key, value| {
             visit(key, ValueOrDigest::Value(value))
         })
@@ -47,29 +46,29 @@ pub trait Rows {
 }
 
 impl<S: Source> Rows for Db<S> {
-    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Error> {
         let mut root = self.root().cursor();
         let mut names = BTreeSet::new();
         while let Some(entry) = root.next()? {
             if !entry.is_bucket {
-                return Err(Failure::error(
+                return Err(Error::other(
                     "the database has a top-level entry that is not a bucket",
                 ));
             }
             names.insert(entry.key.to_vec());
             if names.len() > BUCKETS_MAX {
-                return Err(Failure::error("the database has too many buckets"));
+                return Err(Error::other("the database has too many buckets"));
             }
         }
         Ok(names)
     }
 
-    fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure> {
+    fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         let Some(bucket) = self.bucket(bucket)? else { return Ok(()) };
         let mut cursor = bucket.cursor();
         while let Some(entry) = cursor.next()? {
             if entry.is_bucket {
-                return Err(Failure::error(
+                return Err(Error::other(
                     "the database contains a nested bucket, which is not supported",
                 ));
             }
@@ -81,11 +80,11 @@ impl<S: Source> Rows for Db<S> {
 
 /// Only the buckets that etcd has are copied from a backend.
 impl Rows for &dyn Backend {
-    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Error> {
         Ok(etcd_buckets().map(|bucket| bucket.name().into()).collect())
     }
 
-    fn scan(&self, name: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure> {
+    fn scan(&self, name: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         let bucket = etcd_buckets().find(|bucket| bucket.name().as_bytes() == name);
         let Some(bucket) = bucket else { return Ok(()) };
         let view = self.read()?;
@@ -103,7 +102,7 @@ impl Rows for &dyn Backend {
         result
     }
 
-    fn scan_with_digests(&self, visit: &mut VisitWithDigests<'_>) -> Result<(), Failure> {
+    fn scan_with_digests(&self, visit: &mut VisitWithDigests<'_>) -> Result<(), Error> {
         let view = self.read()?;
         let mut result = Ok(());
         let mut seen = 0;
@@ -155,7 +154,7 @@ pub struct Copy<'d> {
 impl<'d> Copy<'d> {
     /// Reads the source, and plans its copy. Without a source, the file has only the entries of
     /// `edits`.
-    pub fn plan(db: Option<&'d dyn Rows>, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
+    pub fn plan(db: Option<&'d dyn Rows>, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Error> {
         Copy::plan_checked(db, edits, &mut |_, _| Ok(()))
     }
 
@@ -165,7 +164,7 @@ impl<'d> Copy<'d> {
         db: Option<&'d dyn Rows>,
         edits: BTreeMap<Vec<u8>, Edit>,
         check: &mut Visit<'_>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, Error> {
         let mut writer = Writer::measure();
         feed(db, &edits, &mut writer, Some(check))?;
         let plan = writer.finish()?;
@@ -178,7 +177,7 @@ impl<'d> Copy<'d> {
     }
 
     /// Writes the copy to a new file, and syncs it. The caller must sync the directory.
-    pub fn write(&self, path: &Path, reporter: Reporter) -> Result<(), Failure> {
+    pub fn write(&self, path: &Path, reporter: Reporter) -> Result<(), Error> {
         let failed = |error: std::io::Error| file_error("write", path, &error);
         let mut options = OpenOptions::new();
         let open = options.write(true).create_new(true).mode(0o600).open(path);
@@ -208,7 +207,7 @@ fn feed(
     edits: &BTreeMap<Vec<u8>, Edit>,
     writer: &mut Writer<'_>,
     mut check: Option<&mut Visit<'_>>,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let mut names = db.map(Rows::buckets).transpose()?.unwrap_or_default();
     names.extend(edits.keys().cloned());
 
@@ -218,7 +217,7 @@ fn feed(
         let edit = edits.get(&name).unwrap_or(&nothing);
         let mut edited = edit.entries.iter().peekable();
         if let Some(db) = db.filter(|_| !edit.clear) {
-            let mut add = |stored: &[u8], value: &[u8]| -> Result<(), Failure> {
+            let mut add = |stored: &[u8], value: &[u8]| -> Result<(), Error> {
                 while let Some((key, value)) = edited.next_if(|(key, _)| &key[..] < stored) {
                     put(writer, key, value.as_deref())?;
                 }
@@ -243,7 +242,7 @@ fn feed(
 
 /// Passes each row of the key bucket to `check` and to `add`. The first pass uses only the lengths
 /// of values, so `add` gets zeros in place of a value that would have to be fetched.
-fn scan_lengths(db: &dyn Rows, check: &mut Visit<'_>, add: &mut Visit<'_>) -> Result<(), Failure> {
+fn scan_lengths(db: &dyn Rows, check: &mut Visit<'_>, add: &mut Visit<'_>) -> Result<(), Error> {
     let mut zeros: Vec<u8> = Vec::new();
     db.scan_with_digests(&mut |stored, scanned| {
         if let ValueOrDigest::Value(value) = scanned {
@@ -256,7 +255,7 @@ fn scan_lengths(db: &dyn Rows, check: &mut Visit<'_>, add: &mut Visit<'_>) -> Re
     })
 }
 
-fn put(writer: &mut Writer<'_>, key: &[u8], value: Option<&[u8]>) -> Result<(), Failure> {
+fn put(writer: &mut Writer<'_>, key: &[u8], value: Option<&[u8]>) -> Result<(), Error> {
     let Some(value) = value else { return Ok(()) };
-    writer.entry(key, value).map_err(Failure::error)
+    writer.entry(key, value).map_err(Error::other)
 }

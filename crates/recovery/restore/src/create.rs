@@ -27,7 +27,6 @@ use backend::{
 };
 use backup::succession::Installation;
 use bytes::Bytes;
-use go_flags::exit::Failure;
 use membership::{InitialCluster, Membership, member_to_json};
 use prost::Message;
 use repair::readers::state::StateId;
@@ -35,7 +34,7 @@ use vfs::os::OsFs;
 use wal::Wal;
 
 use crate::{
-    Reporter,
+    Error, Reporter,
     copy::{Copy, Edit, Rows, etcd_buckets},
 };
 
@@ -50,12 +49,12 @@ pub fn cluster(
     peer_urls: &str,
     initial_cluster: &str,
     token: &str,
-) -> Result<Membership, Failure> {
+) -> Result<Membership, Error> {
     let advertised = membership::urls::parse(peer_urls.split(','));
-    let advertised = advertised.map_err(Failure::error)?;
-    let initial = InitialCluster::parse(initial_cluster)?;
-    initial.verify_bootstrap(name, &advertised)?;
-    let members = initial.members(token)?;
+    let advertised = advertised.map_err(Error::other)?;
+    let initial = InitialCluster::parse(initial_cluster).map_err(Error::other)?;
+    initial.verify_bootstrap(name, &advertised).map_err(Error::other)?;
+    let members = initial.members(token).map_err(Error::other)?;
     let id = membership::cluster_id(members.iter().map(|member| member.id));
     Ok(Membership::from_members(id, 0, members))
 }
@@ -65,7 +64,7 @@ pub fn installation(cluster: &Membership) -> Installation {
 }
 
 /// Reads the identity of the data in `source`, and of the keys in `v2`.
-pub fn identify(source: &dyn Rows, v2: Option<&v2store::Store>) -> Result<StateId, Failure> {
+pub fn identify(source: &dyn Rows, v2: Option<&v2store::Store>) -> Result<StateId, Error> {
     let mut state = StateId::default();
     for bucket in StateId::BUCKETS {
         source.scan(bucket.name().as_bytes(), &mut |key, value| {
@@ -96,7 +95,7 @@ impl<'a> NewData<'a> {
         source: &'a dyn Rows,
         cluster: &Membership,
         bump: Option<impl FnOnce(i64) -> i64>,
-    ) -> Result<NewData<'a>, Failure> {
+    ) -> Result<NewData<'a>, Error> {
         let mut revision = compacted_revision(source)?;
         let alarms = alarms_of_others(source, cluster)?;
         // The row of a bump is the last one whatever its revision, so one pass finds both the
@@ -116,7 +115,7 @@ impl<'a> NewData<'a> {
 
     /// Writes and syncs the member's files. `v2` has the keys of the v2 API, which a snapshot file
     /// lacks.
-    pub fn write(&self, files: &NewFiles<'_>, v2: Option<&v2store::Store>) -> Result<(), Failure> {
+    pub fn write(&self, files: &NewFiles<'_>, v2: Option<&v2store::Store>) -> Result<(), Error> {
         self.copy.write(&files.snap_dir.join("db"), files.reporter)?;
         files.complete(v2, &self.alarms)
     }
@@ -138,7 +137,7 @@ impl NewFiles<'_> {
         &self,
         v2: Option<&v2store::Store>,
         alarms: &[(Bytes, AlarmMember)],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         write_wal(self.name, self.cluster, self.snap_dir, self.wal_dir, v2)?;
         for (_, alarm) in alarms {
             (self.reporter.warn)(&format!(
@@ -156,7 +155,7 @@ pub(crate) fn changes(
     cluster: &Membership,
     start: Option<i64>,
     alarms: &[(Bytes, AlarmMember)],
-) -> Result<Vec<Op>, Failure> {
+) -> Result<Vec<Op>, Error> {
     let delete = |(key, _): &(Bytes, _)| Op::Delete { bucket: Bucket::Alarm, key: key.clone() };
     let mut ops = Vec::from_iter(alarms.iter().map(delete));
     ops.extend(cluster.members().map(|m| schema::members::put(m.id, member_to_json(m).into())));
@@ -172,7 +171,7 @@ fn edits(
     cluster: &Membership,
     start: Option<i64>,
     alarms: &[(Bytes, AlarmMember)],
-) -> Result<BTreeMap<Vec<u8>, Edit>, Failure> {
+) -> Result<BTreeMap<Vec<u8>, Edit>, Error> {
     let edit = |bucket: Bucket| {
         let clear = matches!(bucket, Bucket::Members | Bucket::MembersRemoved);
         (bucket.name().into(), Edit { clear, ..Edit::default() })
@@ -194,7 +193,7 @@ fn edits(
 pub(crate) fn alarms_of_others(
     source: &dyn Rows,
     cluster: &Membership,
-) -> Result<Vec<(Bytes, AlarmMember)>, Failure> {
+) -> Result<Vec<(Bytes, AlarmMember)>, Error> {
     let mut alarms = Vec::new();
     source.scan(Bucket::Alarm.name().as_bytes(), &mut |key, _| {
         let is_of_other = |alarm: &AlarmMember| !cluster.is_only(MemberId(alarm.member_id));
@@ -207,7 +206,7 @@ pub(crate) fn alarms_of_others(
 
 /// Returns the revision of the last compaction, or 1 if there was none.
 /// The last row can be older: a recovery bumps the revision through the compaction mark alone.
-fn compacted_revision(source: &dyn Rows) -> Result<i64, Failure> {
+fn compacted_revision(source: &dyn Rows) -> Result<i64, Error> {
     let mut latest = 1;
     source.scan(Bucket::Meta.name().as_bytes(), &mut |key, value| {
         if matches!(key, b"scheduledCompactRev" | b"finishedCompactRev") {
@@ -221,9 +220,9 @@ fn compacted_revision(source: &dyn Rows) -> Result<i64, Failure> {
 
 /// Adds an empty revision above all others, and marks everything up to it as compacted. Clients
 /// that remember newer revisions than the snapshot has then get a compaction error.
-fn bump(main: i64) -> Result<[Op; 2], Failure> {
+fn bump(main: i64) -> Result<[Op; 2], Error> {
     if main > BUMPED_MAX {
-        return Err(Failure::error("--bump-revision is too large: the revision would overflow"));
+        return Err(Error::other("--bump-revision is too large: the revision would overflow"));
     }
     let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
     let put = Op::Put { bucket: Bucket::Key, key, value: Bytes::new() };
@@ -255,7 +254,7 @@ fn write_wal(
     snap_dir: &Path,
     wal_dir: &Path,
     v2: Option<&v2store::Store>,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let own = cluster.member_by_name(name);
     let own = own.expect("the initial cluster was checked to have this member");
     let metadata = walpb::Metadata { node_id: own.id.0, cluster_id: cluster.cluster_id.0 };
@@ -268,8 +267,8 @@ fn write_wal(
 
     // Only one short segment is written, so zero-filling it would gain nothing.
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
-    let mut log = Wal::create(Arc::new(OsFs), wal_dir, &metadata, options)?;
-    log.save(None, &entries)?;
+    let mut log = Wal::create(Arc::new(OsFs), wal_dir, &metadata, options).map_err(Error::other)?;
+    log.save(None, &entries).map_err(Error::other)?;
     let snapshot = Snapshot {
         data: v2.map_or_else(
             || cluster.to_v2_store().into(),
@@ -277,6 +276,7 @@ fn write_wal(
         ),
         metadata: Some(SnapshotMetadata { conf_state, index: commit, term: TERM }),
     };
-    repair::rules::recreate::record(&mut log, &OsFs, snap_dir, &snapshot, &hard_state)?;
-    log.close().map_err(Failure::error)
+    repair::rules::recreate::record(&mut log, &OsFs, snap_dir, &snapshot, &hard_state)
+        .map_err(Error::other)?;
+    log.close().map_err(Error::other)
 }

@@ -14,7 +14,7 @@ use std::{
 
 use api::release::Capability;
 use backend::{
-    Backend, Bucket, Error, Op,
+    Backend, Bucket, Op,
     bbolt::{self, Db},
     engine::{DB_NAME, DbFile, EXPORTED_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
     home,
@@ -23,12 +23,11 @@ use backend::{
 };
 use backup::{buffers::Buffers, info::Info, names::Timeline, plan::Plan, succession::Survey};
 use bytes::Bytes;
-use go_flags::exit::Failure;
 use membership::Membership;
 use vfs::os::OsFs;
 
 use crate::{
-    Fetch, Reporter, State,
+    Error, Fetch, Reporter, State,
     copy::Copy,
     create::{self, NewData, NewFiles},
     digested::{self, Digested},
@@ -47,7 +46,7 @@ pub struct Loaded {
 impl Loaded {
     /// Follows a plan in `directory`, which must be on the member's file system. Fails if a hash
     /// differs from the one that the members recorded.
-    pub fn restore(fetch: &Fetch, plan: &Plan, directory: &Path) -> Result<Loaded, Failure> {
+    pub fn restore(fetch: &Fetch, plan: &Plan, directory: &Path) -> Result<Loaded, Error> {
         let path = directory.join(STORE_NAME);
         let store = LmdbBackend::open(&path, LmdbOptions::default())?;
         let mut route = Route::new(fetch, plan);
@@ -59,7 +58,7 @@ impl Loaded {
     }
 
     /// Tells the survey which installation wrote the timeline, and returns the restored members.
-    pub fn identify(&self, survey: &mut Survey) -> Result<Membership, Failure> {
+    pub fn identify(&self, survey: &mut Survey) -> Result<Membership, Error> {
         let members = self.state.members()?;
         survey.learn(self.timeline, create::installation(&members));
         Ok(members)
@@ -72,11 +71,11 @@ impl Loaded {
 
     /// Writes the files of a member whose revisions start after `start`. Returns whether they are
     /// in etcd's format.
-    pub fn write(self, files: &NewFiles<'_>, start: i64) -> Result<bool, Failure> {
+    pub fn write(self, files: &NewFiles<'_>, start: i64) -> Result<bool, Error> {
         let backend = &*self.state.backend;
         let is_for_etcd = is_reversible(backend)?;
         if is_for_etcd {
-            let v2 = v2store::Store::load(&*backend.read()?)?;
+            let v2 = v2store::Store::load(&*backend.read()?).map_err(Error::other)?;
             NewData::check(&backend, files.cluster, Some(|_: i64| start))?
                 .write(files, Some(&v2))?;
         } else {
@@ -93,7 +92,7 @@ pub(crate) fn write_snapshot(
     directory: &Path,
     files: &NewFiles<'_>,
     start: impl FnOnce(i64) -> i64,
-) -> Result<i64, Failure> {
+) -> Result<i64, Error> {
     if is_reversible(&snapshot::cluster_buckets(db)?)? {
         let data = NewData::check(db, files.cluster, Some(start))?;
         data.write(files, None)?;
@@ -111,7 +110,7 @@ pub(crate) fn write_snapshot(
 
 /// Replaces the backend of a restored member that has never run with etcd's database, which its
 /// start then takes over. After a crash, either of them is complete.
-pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Failure> {
+pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Error> {
     let store = snap_dir.join(STORE_NAME);
     let unfinished = snap_dir.join("tmp-restored-db");
     let backend = LmdbBackend::open(&home::dir(&OsFs, snap_dir), LmdbOptions::default())?;
@@ -126,8 +125,9 @@ pub fn convert_for_etcd(snap_dir: &Path) -> Result<(), Failure> {
     rename(&store, snap_dir, EXPORTED_NAME)
 }
 
-fn is_reversible(backend: &dyn Backend) -> Result<bool, Failure> {
-    let members = Membership::load(&*backend.read()?, Default::default(), 0)?;
+fn is_reversible(backend: &dyn Backend) -> Result<bool, Error> {
+    let members =
+        Membership::load(&*backend.read()?, Default::default(), 0).map_err(Error::other)?;
     Ok(members.cluster_version().is_some_and(|it| it.has(Capability::ReversibleAfterRestore)))
 }
 
@@ -139,7 +139,7 @@ fn import(
     store: &LmdbBackend,
     directory: &Path,
 ) -> Result<(Info, Digests), Fault> {
-    let fill = |ops: &mut dyn Iterator<Item = Result<Op, Error>>| {
+    let fill = |ops: &mut dyn Iterator<Item = Result<Op, backend::Error>>| {
         let mut digests = Digests::create(directory)?;
         digested::fill(store, ops, fetch.buffers.import_bytes, |batch| digests.append(batch))?;
         Ok(digests)
@@ -148,8 +148,10 @@ fn import(
     let streamed =
         fetch.full_backup(plan, |_, object, reader| match fill(&mut Stream::new(reader)) {
             Ok(digests) => Ok(Some(digests)),
-            Err(Error::Bbolt(bbolt::Error::Io(error))) => Err(Fault::of_read(object, error)),
-            Err(Error::Bbolt(_)) => Ok(None),
+            Err(backend::Error::Bbolt(bbolt::Error::Io(error))) => {
+                Err(Fault::of_read(object, error))
+            }
+            Err(backend::Error::Bbolt(_)) => Ok(None),
             Err(error) => Err(Fault::Fatal(error.into())),
         })?;
     if let (info, Some(digests)) = streamed {
@@ -160,10 +162,12 @@ fn import(
     let file = tempfile::tempfile_in(directory).map_err(failed)?;
     let info = fetch.snapshot(plan, &file, directory)?;
     let from_file = || fill(&mut rows_of(&Db::open(DbFile::of(file, directory)?)?)?);
-    Ok((info, from_file().map_err(Failure::from)?))
+    Ok((info, from_file().map_err(Error::from)?))
 }
 
-fn rows_of(db: &Db<DbFile>) -> Result<impl Iterator<Item = Result<Op, Error>>, Error> {
+fn rows_of(
+    db: &Db<DbFile>,
+) -> Result<impl Iterator<Item = Result<Op, backend::Error>>, backend::Error> {
     let v2 = snapshot::import_v2(db)?.into_iter().flatten();
     Ok(snapshot::import(db).chain(v2))
 }
@@ -174,10 +178,10 @@ fn install(
     store: &Path,
     files: &NewFiles<'_>,
     start: i64,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let alarms = create::alarms_of_others(&backend, files.cluster)?;
     let view = backend.read()?;
-    let v2 = v2store::Store::load(&*view)?;
+    let v2 = v2store::Store::load(&*view).map_err(Error::other)?;
 
     let mut ops = Vec::new();
     for bucket in [Bucket::Members, Bucket::MembersRemoved, Bucket::Checkpoint] {
@@ -206,12 +210,12 @@ fn install(
 }
 
 /// Moves a file into `dir` durably.
-fn rename(from: &Path, dir: &Path, name: &str) -> Result<(), Failure> {
+fn rename(from: &Path, dir: &Path, name: &str) -> Result<(), Error> {
     fs::rename(from, dir.join(name)).map_err(|error| file_error("rename", from, &error))?;
     sync(dir)
 }
 
-fn sync(dir: &Path) -> Result<(), Failure> {
+fn sync(dir: &Path) -> Result<(), Error> {
     File::open(dir).and_then(|it| it.sync_all()).map_err(|error| file_error("sync", dir, &error))
 }
 
@@ -241,7 +245,7 @@ mod tests {
             reporter: Reporter::SILENT,
         };
         let loaded = Loaded::restore(&fetch, &plan, scratch.path()).unwrap();
-        assert_eq!(loaded.write(&files(direct.path(), &wal_dirs[0]), 1000), Ok(false));
+        assert!(!loaded.write(&files(direct.path(), &wal_dirs[0]), 1000).unwrap());
         let state = State::temporary(&fetch, &plan).unwrap();
         let rows = &*state.backend;
         let data = NewData::check(&rows, &cluster, Some(|_: i64| 1000)).unwrap();

@@ -24,7 +24,6 @@ use backup::{
     succession::{Installation, Survey},
 };
 use bytes::Bytes;
-use go_flags::exit::Failure;
 use object_storage::{
     Blocking, Bucket, Kind, Options, Put,
     envelope::{self, Keys, Opener},
@@ -32,7 +31,7 @@ use object_storage::{
 use tokio::{runtime::Runtime, task::JoinHandle};
 use vfs::os::WriteBehind;
 
-use crate::{Advance, Reporter};
+use crate::{Advance, Error, Reporter};
 
 /// The maximum size of a snapshot, which is that of a backend.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 42;
@@ -43,7 +42,7 @@ pub(crate) enum Fault {
     /// The object is corrupt. Other objects may have its entries.
     Corrupt(String),
     /// No other object would help.
-    Fatal(Failure),
+    Fatal(Error),
 }
 
 impl Fault {
@@ -51,20 +50,20 @@ impl Fault {
         match error.kind {
             Kind::NotFound => Fault::Gone(error.to_string()),
             Kind::Corrupt => Fault::Corrupt(format!("{object}: {error}")),
-            _ => Fault::Fatal(Failure::error(error)),
+            _ => Fault::Fatal(Error::other(error)),
         }
     }
 
     pub(crate) fn of_read(object: Object, error: io::Error) -> Fault {
         match error.downcast() {
             Ok(error) => Fault::of_bucket(object, &error),
-            Err(error) => Fault::Fatal(Failure::error(format!("{object}: {error}"))),
+            Err(error) => Fault::Fatal(Error::other(format!("{object}: {error}"))),
         }
     }
 }
 
-impl From<Failure> for Fault {
-    fn from(failure: Failure) -> Fault {
+impl From<Error> for Fault {
+    fn from(failure: Error) -> Fault {
         Fault::Fatal(failure)
     }
 }
@@ -95,11 +94,11 @@ pub struct Fetch {
 
 impl Fetch {
     /// Reads the key file, if there is one. Makes no request yet.
-    pub fn open(url: &str, key_file: Option<&Path>, reporter: Reporter) -> Result<Fetch, Failure> {
-        let bucket = Bucket::open(url, &Options::of_process()).map_err(Failure::error)?;
-        let keys = key_file.map(Keys::read).transpose().map_err(Failure::error)?;
+    pub fn open(url: &str, key_file: Option<&Path>, reporter: Reporter) -> Result<Fetch, Error> {
+        let bucket = Bucket::open(url, &Options::of_process()).map_err(Error::other)?;
+        let keys = key_file.map(Keys::read).transpose().map_err(Error::other)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let runtime = builder.worker_threads(2).enable_all().build().map_err(Failure::error)?;
+        let runtime = builder.worker_threads(2).enable_all().build().map_err(Error::other)?;
         let keys = keys.unwrap_or_default();
         let has_found_corruption = AtomicBool::new(false);
         Ok(Fetch {
@@ -130,9 +129,9 @@ impl Fetch {
         Fetch { cancel: Some(cancel), buffers, ..self }
     }
 
-    pub(crate) fn check_cancelled(&self) -> Result<(), Failure> {
+    pub(crate) fn check_cancelled(&self) -> Result<(), Error> {
         match self.cancel.as_ref().is_some_and(|cancel| cancel.load(Ordering::Relaxed)) {
-            true => Err(Failure::error("the restore was cancelled")),
+            true => Err(Error::other("the restore was cancelled")),
             false => Ok(()),
         }
     }
@@ -147,12 +146,12 @@ impl Fetch {
         self.has_found_corruption.fetch_or(is_corruption, Ordering::Relaxed);
     }
 
-    pub fn catalog(&self) -> Result<Catalog, Failure> {
+    pub fn catalog(&self) -> Result<Catalog, Error> {
         Ok(Catalog::read(self.list(names::ROOT)?))
     }
 
     /// Lists the backup, and finds out which of its timelines the installation `own` wrote.
-    pub fn survey(&self, own: Installation) -> Result<Survey, Failure> {
+    pub fn survey(&self, own: Installation) -> Result<Survey, Error> {
         Survey::read(self.catalog()?, own, |timeline, it| Ok(self.writer_of(timeline, it)))
     }
 
@@ -172,68 +171,68 @@ impl Fetch {
     }
 
     /// Plans the restore of a selection, or fails with the nearest restore points.
-    pub fn plan(&self, catalog: &Catalog, selection: &Selection) -> Result<Plan, Failure> {
+    pub fn plan(&self, catalog: &Catalog, selection: &Selection) -> Result<Plan, Error> {
         catalog.select(selection).map_err(|error| self.refusal(selection, &error))
     }
 
     /// Works like [`Fetch::plan`] for an installation.
-    pub fn plan_for(&self, survey: &Survey, selection: &Selection) -> Result<Plan, Failure> {
+    pub fn plan_for(&self, survey: &Survey, selection: &Selection) -> Result<Plan, Error> {
         survey.select(selection).map_err(|error| self.refusal(selection, &error))
     }
 
-    fn refusal(&self, selection: &Selection, error: &PlanError) -> Failure {
+    fn refusal(&self, selection: &Selection, error: &PlanError) -> Error {
         match error {
-            PlanError::Nothing => Failure::error(match selection.timeline {
+            PlanError::Nothing => Error::other(match selection.timeline {
                 None => format!("{}: {error}", self.bucket),
                 Some(timeline) => format!("{}, timeline {timeline}: {error}", self.bucket),
             }),
-            PlanError::Ambiguous { .. } => Failure::bad_args(self.advise(error)),
+            PlanError::Ambiguous { .. } => Error::Arguments(self.advise(error)),
             PlanError::Unreachable { .. } => self.missed_target(error),
         }
     }
 
     /// Returns the failure for a target that cannot be reached, with the nearest points as advice.
-    pub(crate) fn missed_target(&self, error: &PlanError) -> Failure {
+    pub(crate) fn missed_target(&self, error: &PlanError) -> Error {
         let PlanError::Unreachable { target, reason, nearest } = error else {
-            return Failure::error(self.advise(error));
+            return Error::other(self.advise(error));
         };
-        let failure = Failure::error(format!("cannot restore {target}: {reason}"));
-        failure.with_advice(&self.advise(nearest))
+        let why = format!("cannot restore {target}: {reason}");
+        Error::Unreachable { why, advice: self.advise(nearest) }
     }
 
     /// Records in the backup that a test restore, which began at the given time, has succeeded.
-    pub fn record_verification(&self, plan: &Plan, time_ms: u64) -> Result<(), Failure> {
+    pub fn record_verification(&self, plan: &Plan, time_ms: u64) -> Result<(), Error> {
         let verification =
             Verification { time_ms, full_backup: plan.full_backup, is_restored: true };
         self.put(&Object::Verification(plan.timeline, verification).to_string(), Bytes::new())
             .map(drop)
     }
 
-    pub(crate) fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
-        let listing = self.runtime.block_on(self.bucket.list(prefix)).map_err(Failure::error)?;
+    pub(crate) fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Error> {
+        let listing = self.runtime.block_on(self.bucket.list(prefix)).map_err(Error::other)?;
         Ok(listing.into_iter().map(|object| (object.name, object.bytes)).collect())
     }
 
-    pub(crate) fn get(&self, name: &str) -> Result<Bytes, Failure> {
-        self.runtime.block_on(self.bucket.get(name)).map_err(Failure::error)
+    pub(crate) fn get(&self, name: &str) -> Result<Bytes, Error> {
+        self.runtime.block_on(self.bucket.get(name)).map_err(Error::other)
     }
 
     /// Copies an object of any size to a new file.
-    pub(crate) fn save(&self, name: &str, path: &Path) -> Result<(), Failure> {
+    pub(crate) fn save(&self, name: &str, path: &Path) -> Result<(), Error> {
         let failed = |error: io::Error| file_error("write", path, &error);
-        let mut reader = self.runtime.block_on(self.bucket.read(name)).map_err(Failure::error)?;
+        let mut reader = self.runtime.block_on(self.bucket.read(name)).map_err(Error::other)?;
         let mut file = File::create_new(path).map_err(failed)?;
         let mut behind = WriteBehind::new(reader.bytes());
         let mut end = 0;
-        while let Some(chunk) = self.runtime.block_on(reader.chunk()).map_err(Failure::error)? {
+        while let Some(chunk) = self.runtime.block_on(reader.chunk()).map_err(Error::other)? {
             end += chunk.len() as u64;
             file.write_all(&chunk).and_then(|()| behind.wrote(&file, end)).map_err(failed)?;
         }
         Ok(())
     }
 
-    pub(crate) fn put(&self, name: &str, body: Bytes) -> Result<Put, Failure> {
-        self.runtime.block_on(self.bucket.put(name, body)).map_err(Failure::error)
+    pub(crate) fn put(&self, name: &str, body: Bytes) -> Result<Put, Error> {
+        self.runtime.block_on(self.bucket.put(name, body)).map_err(Error::other)
     }
 
     /// Reads the metadata of the plan's full backup.
@@ -329,14 +328,14 @@ impl Fetch {
         (timeline, name): (Timeline, names::Segment),
         download: Option<Download>,
         after: RaftIndex,
-        mut take: impl FnMut(&Segment) -> Result<bool, Failure>,
+        mut take: impl FnMut(&Segment) -> Result<bool, Error>,
     ) -> Result<(), Fault> {
         let object = Object::Segment(timeline, name);
         let _inside = self.runtime.enter();
         let source: Box<dyn Read + Send> = match download {
             None => Box::new(Blocking::new(self.read(object)?)),
             Some(mut download) => {
-                let bytes = self.runtime.block_on(&mut download.0).map_err(Failure::error)?;
+                let bytes = self.runtime.block_on(&mut download.0).map_err(Error::other)?;
                 Box::new(io::Cursor::new(bytes.map_err(|error| Fault::of_bucket(object, &error))?))
             }
         };
@@ -408,8 +407,8 @@ impl<R: Read> Read for Summed<R> {
 }
 
 /// Describes a failed file operation in Go's format.
-pub(crate) fn file_error(action: &str, path: &Path, error: &io::Error) -> Failure {
-    Failure::error(go_text::error::file(action, path, error))
+pub(crate) fn file_error(action: &str, path: &Path, error: &io::Error) -> Error {
+    Error::other(go_text::error::file(action, path, error))
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ use backend::{
     snapshot,
 };
 use bytes::Bytes;
-use go_flags::exit::Failure;
 
 /// The first byte of a placeholder. No protobuf message begins with a zero byte.
 const IN_SNAPSHOT: u8 = 0;
@@ -36,8 +35,8 @@ impl Layered {
     pub(crate) fn open(
         snapshot: DbFile,
         changes: LmdbBackend,
-        advance: &mut dyn FnMut(u64) -> Result<(), Failure>,
-    ) -> Result<Result<Layered, Failure>, Error> {
+        advance: &mut dyn FnMut(u64) -> Result<(), crate::Error>,
+    ) -> Result<Result<Layered, crate::Error>, Error> {
         let snapshot = Db::open(snapshot)?;
         let mut ended = Ok(());
         let v2 = snapshot::import_v2(&snapshot)?.into_iter().flatten();
@@ -207,8 +206,8 @@ mod tests {
         let store = directory.path().join("store");
         let store = || LmdbBackend::open(&store, LmdbOptions::default()).unwrap();
         let cancelled =
-            Layered::open(snapshot(), store(), &mut |_| Err(Failure::error("cancelled")));
-        assert_eq!(cancelled.unwrap().err(), Some(Failure::error("cancelled")));
+            Layered::open(snapshot(), store(), &mut |_| Err(crate::Error::other("cancelled")));
+        assert_eq!(cancelled.unwrap().err().unwrap().to_string(), "cancelled");
         let layered = Layered::open(snapshot(), store(), &mut |_| Ok(())).unwrap().unwrap();
         assert!(layered.size().unwrap().in_use < fs::metadata(&path).unwrap().len() / 4);
 

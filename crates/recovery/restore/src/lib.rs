@@ -11,8 +11,8 @@ pub mod create;
 mod digested;
 mod digests;
 pub mod direct;
+mod error;
 mod fetch;
-pub mod flags;
 mod layered;
 mod record;
 mod route;
@@ -23,12 +23,13 @@ mod start;
 mod state;
 mod time;
 
+pub use error::Error;
 pub use fetch::Fetch;
 pub use seed::Founder;
 pub use source::Source;
 pub use start::{NewMember, Start};
 pub use state::{Keys, State};
-pub use time::{now_ms, parse as parse_time};
+pub use time::{lacks_zone, now_ms, parse as parse_time};
 
 /// Receives each further amount of work that a step has done. The step ends when this is dropped.
 pub type Advance = Box<dyn FnMut(u64) + Send>;

@@ -16,11 +16,10 @@ use backup::{
     revisions::{Earlier, SHARED_MS},
     succession::{Installation, Recorded},
 };
-use go_flags::exit::Failure;
 use object_storage::Put;
 use serde_json::{Value, json};
 
-use crate::Fetch;
+use crate::{Error, Fetch};
 
 const PREFIX: &str = "restores/";
 
@@ -44,19 +43,19 @@ pub(crate) struct Record {
 
 impl Fetch {
     /// Returns the start of the newest restore that the backup has a record of.
-    pub fn last_restore(&self) -> Result<Option<Earlier>, Failure> {
+    pub fn last_restore(&self) -> Result<Option<Earlier>, Error> {
         Ok(Record::newest(self)?.map(|record| record.start))
     }
 }
 
 impl Record {
-    pub(crate) fn newest(fetch: &Fetch) -> Result<Option<Record>, Failure> {
+    pub(crate) fn newest(fetch: &Fetch) -> Result<Option<Record>, Error> {
         let names = fetch.list(PREFIX)?;
         numbers(&names).max().map(|number| Record::read(fetch, &names, number)).transpose()
     }
 
     /// Returns the newest record that is not known to be that of another installation.
-    pub(crate) fn newest_of(fetch: &Fetch, own: &Installation) -> Result<Option<Record>, Failure> {
+    pub(crate) fn newest_of(fetch: &Fetch, own: &Installation) -> Result<Option<Record>, Error> {
         let names = fetch.list(PREFIX)?;
         let newest_first = BTreeSet::from_iter(numbers(&names)).into_iter().rev();
         let mut records = newest_first.map(|number| Record::read(fetch, &names, number));
@@ -65,7 +64,7 @@ impl Record {
             .transpose()
     }
 
-    pub(crate) fn all(fetch: &Fetch) -> Result<Vec<Recorded>, Failure> {
+    pub(crate) fn all(fetch: &Fetch) -> Result<Vec<Recorded>, Error> {
         let names = fetch.list(PREFIX)?;
         let read = |number| {
             let Record { cluster, installation, start, .. } = Record::read(fetch, &names, number)?;
@@ -74,13 +73,13 @@ impl Record {
         numbers(&names).map(read).collect()
     }
 
-    fn read(fetch: &Fetch, names: &[(String, u64)], number: u32) -> Result<Record, Failure> {
+    fn read(fetch: &Fetch, names: &[(String, u64)], number: u32) -> Result<Record, Error> {
         let name = format!("{PREFIX}{number:08}");
         let json: Value = serde_json::from_slice(&fetch.get(&name)?).unwrap_or_default();
         let joined = format!("{name}-");
         let joined = names.iter().filter_map(|(name, _)| unhex(name.strip_prefix(&joined)?));
         Record::parse(number, &json, joined)
-            .ok_or_else(|| Failure::error(format!("{name} is not a valid record")))
+            .ok_or_else(|| Error::other(format!("{name} is not a valid record")))
     }
 
     /// `joined` are the members that have an object of their own.
@@ -108,7 +107,7 @@ impl Record {
     }
 
     /// Writes the record. Returns false if a concurrent restore has taken its number.
-    pub(crate) fn create(&self, fetch: &Fetch) -> Result<bool, Failure> {
+    pub(crate) fn create(&self, fetch: &Fetch) -> Result<bool, Error> {
         let json = json!({
             "start_revision": self.start.revision.to_string(),
             "time_ms": self.start.time_ms,
@@ -124,7 +123,7 @@ impl Record {
         Ok(put == Put::Created)
     }
 
-    pub(crate) fn add_member(&self, fetch: &Fetch, member: &str) -> Result<(), Failure> {
+    pub(crate) fn add_member(&self, fetch: &Fetch, member: &str) -> Result<(), Error> {
         let name =
             format!("{PREFIX}{:08}-{}", self.number, go_text::hex::encode(member.as_bytes()));
         fetch.put(&name, Default::default()).map(drop)

@@ -12,9 +12,11 @@ use backup::{
     plan::{Nearest, Plan, Point},
     replay::{Change, Replay, ReplayError},
 };
-use go_flags::exit::Failure;
 
-use crate::fetch::{Download, Fault, Fetch};
+use crate::{
+    Error,
+    fetch::{Download, Fault, Fetch},
+};
 
 /// The most segments that are downloaded in parallel, which hides the latency of each request.
 const PARALLEL: usize = 16;
@@ -76,7 +78,7 @@ impl<'a> Queue<'a> {
 impl Fetch {
     /// Returns the metadata of the plan's full backup or, if that is corrupt, of the one that
     /// replaces it.
-    pub fn metadata(&self, plan: &Plan) -> Result<Info, Failure> {
+    pub fn metadata(&self, plan: &Plan) -> Result<Info, Error> {
         Route::new(self, plan).read_full_backup(Fetch::info)
     }
 }
@@ -89,7 +91,7 @@ impl<'a> Route<'a> {
     }
 
     /// Writes the snapshot of the newest intact full backup to a file.
-    pub(crate) fn snapshot(&mut self, file: &File, path: &Path) -> Result<Info, Failure> {
+    pub(crate) fn snapshot(&mut self, file: &File, path: &Path) -> Result<Info, Error> {
         self.read_full_backup(|fetch, plan| fetch.snapshot(plan, file, path))
     }
 
@@ -97,7 +99,7 @@ impl<'a> Route<'a> {
     pub(crate) fn read_full_backup<T>(
         &mut self,
         read: impl Fn(&Fetch, &Plan) -> Result<T, Fault>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, Error> {
         loop {
             let (why, contents) = match read(self.fetch, &self.plan) {
                 Ok(read) => return Ok(read),
@@ -126,7 +128,7 @@ impl<'a> Route<'a> {
         &mut self,
         replay: &mut Replay,
         observe: &mut dyn FnMut(&Change<'_>),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         let timeline = self.plan.timeline;
         let entries = self.end.0 - self.plan.full_backup.index.0;
         let mut progress = (self.fetch.reporter.begin)("replaying entries", entries);
@@ -142,7 +144,7 @@ impl<'a> Route<'a> {
                 self.fetch.note_corruption(now.as_ref().is_err_and(ReplayError::is_corruption));
                 let now = now.map_err(|error| match error {
                     ReplayError::Target(error) => self.fetch.missed_target(&error),
-                    error => Failure::error(format!("segment {name}: {error}")),
+                    error => Error::other(format!("segment {name}: {error}")),
                 })?;
                 progress(now.entries - before);
                 Ok(!now.is_reached)
@@ -169,7 +171,7 @@ impl<'a> Route<'a> {
         contents: &Contents,
         before: Option<Point>,
         at: RaftIndex,
-    ) -> Failure {
+    ) -> Error {
         self.fetch.note_corruption(true);
         let later = contents.full_backups.keys().find(|full_backup| full_backup.index > at);
         let nearest = Nearest {
@@ -177,20 +179,23 @@ impl<'a> Route<'a> {
             after: later.map(|of| Point::of_full_backup(self.plan.timeline, of)),
         };
 
-        let mut failure = Failure::error(format!("cannot restore {}: {why}", self.plan.target));
-        if nearest != Nearest::default() {
-            failure = failure.with_advice(&self.fetch.advise(&nearest));
+        let why = format!("cannot restore {}: {why}", self.plan.target);
+        let remedy = match self.corrupt.is_empty() {
+            true => "",
+            false => {
+                "\nIf the cluster is still running, run `etcdctl backup now` to take a new full \
+                 backup."
+            }
+        };
+        if nearest == Nearest::default() {
+            return Error::Other(why + remedy);
         }
-        if !self.corrupt.is_empty() {
-            failure.message += "\nIf the cluster is still running, run `etcdctl backup now` to \
-                                take a new full backup.";
-        }
-        failure
+        Error::Unreachable { why, advice: self.fetch.advise(&nearest) + remedy }
     }
 
     /// Lists the timeline again if another object may help. Also returns a description of the
     /// fault.
-    fn list_again(&mut self, fault: Fault) -> Result<(String, Contents), Failure> {
+    fn list_again(&mut self, fault: Fault) -> Result<(String, Contents), Error> {
         let why = match fault {
             Fault::Fatal(failure) => return Err(failure),
             Fault::Gone(why) => why,
@@ -260,6 +265,6 @@ mod tests {
         let last = RaftIndex(20);
         let segment = names::Segment { first, last, term, crc: 0, revision: 1, time_ms: 20 };
         put(Object::Segment(timeline, segment), b"segment".to_vec());
-        assert_eq!(read(), Ok(older));
+        assert_eq!(read().unwrap(), older);
     }
 }

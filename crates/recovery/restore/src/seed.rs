@@ -11,11 +11,10 @@ use backup::{
     revisions,
     succession::{self, Installation, Survey},
 };
-use go_flags::exit::Failure;
 use membership::Membership;
 
 use crate::{
-    Fetch, NewMember, Reporter, Source, Start,
+    Error, Fetch, NewMember, Reporter, Source, Start,
     create::NewFiles,
     direct::{self, Loaded},
     fetch::file_error,
@@ -44,7 +43,7 @@ pub struct Founder {
 impl Founder {
     /// Writes the member's files, and describes their data. Without a source, it only checks that
     /// the cluster may start empty.
-    pub fn seed(&self, source: Option<&Source>) -> Result<Option<String>, Failure> {
+    pub fn seed(&self, source: Option<&Source>) -> Result<Option<String>, Error> {
         if !matches!(source, Some(Source::Backup(..))) {
             self.check_backup_is_empty(source)?;
         }
@@ -70,10 +69,10 @@ impl Founder {
         restored.map(Some)
     }
 
-    fn check_backup_is_empty(&self, source: Option<&Source>) -> Result<(), Failure> {
+    fn check_backup_is_empty(&self, source: Option<&Source>) -> Result<(), Error> {
         let Some(url) = &self.backup_url else { return Ok(()) };
-        let unknown = |error: Failure| {
-            Failure::error(format!("cannot tell whether the backup holds data: {error}"))
+        let unknown = |error: Error| {
+            Error::other(format!("cannot tell whether the backup holds data: {error}"))
         };
         let fetch = Fetch::open(url, None, self.reporter).map_err(unknown)?;
         if fetch.catalog().map_err(unknown)?.tips().is_empty() {
@@ -87,10 +86,10 @@ impl Founder {
                  choose another --backup-url"
             }
         };
-        Err(Failure::error(format!("the backup at {} holds data: {remedy}", fetch.bucket)))
+        Err(Error::other(format!("the backup at {} holds data: {remedy}", fetch.bucket)))
     }
 
-    fn restore_snapshot(&self, path: &Path, scratch: &Path) -> Result<String, Failure> {
+    fn restore_snapshot(&self, path: &Path, scratch: &Path) -> Result<String, Error> {
         let missing = format!(
             "{} has no hash, so it is a copy of a database or still incomplete: use a file of \
                  `etcdctl snapshot save`, or restore it with etcdutl snapshot restore --skip-hash-check",
@@ -100,7 +99,7 @@ impl Founder {
             // The sum of its rows takes the place of the hash.
             let backend = snapshot::open_backend(path, self.reporter)?;
             if !backend.is_proven {
-                return Err(Failure::error(missing));
+                return Err(Error::other(missing));
             }
             snapshot::of_backend(&backend, scratch)?
         } else {
@@ -118,12 +117,12 @@ impl Founder {
     }
 
     /// Restores the cluster's own backup, and records that there.
-    fn restore_backup(&self, selection: &Selection, scratch: &Path) -> Result<String, Failure> {
-        let missing = || Failure::error("this value of --restore-from requires --backup-url");
+    fn restore_backup(&self, selection: &Selection, scratch: &Path) -> Result<String, Error> {
+        let missing = || Error::other("this value of --restore-from requires --backup-url");
         let fetch = self.open(self.backup_url.as_ref().ok_or_else(missing)?)?;
         let mut survey = fetch.survey(self.installation.clone())?;
         if selection.target != Target::Latest || selection.timeline.is_some() {
-            survey.check_unspent(selection, &Record::all(&fetch)?).map_err(Failure::error)?;
+            survey.check_unspent(selection, &Record::all(&fetch)?).map_err(Error::other)?;
         }
 
         let loaded = self.load(&fetch, &mut survey, selection, scratch)?;
@@ -136,7 +135,7 @@ impl Founder {
         };
         let start = Start::decide(&fetch, &survey.catalog, &member, 0)?;
         if start.record.is_none() {
-            return Err(Failure::error(format!(
+            return Err(Error::other(format!(
                 "cannot record the restore in {}: the member must be able to write there. For a \
                  rehearsal, unset --backup-url, and end --restore-from with @ and that URL",
                 fetch.bucket
@@ -162,7 +161,7 @@ impl Founder {
         url: &str,
         selection: &Selection,
         scratch: &Path,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, Error> {
         let fetch = self.open(url)?;
         let mut survey = fetch.survey(self.installation.clone())?;
         let loaded = self.load(&fetch, &mut survey, selection, scratch)?;
@@ -171,7 +170,7 @@ impl Founder {
         self.write(loaded, start)
     }
 
-    fn open(&self, url: &str) -> Result<Fetch, Failure> {
+    fn open(&self, url: &str) -> Result<Fetch, Error> {
         Ok(Fetch::open(url, self.key_file.as_deref(), self.reporter)?.for_founder())
     }
 
@@ -181,9 +180,9 @@ impl Founder {
         survey: &mut Survey,
         selection: &Selection,
         scratch: &Path,
-    ) -> Result<Loaded, Failure> {
+    ) -> Result<Loaded, Error> {
         let plan = fetch.plan_for(survey, selection).map_err(|error| {
-            Failure::error(format!("{error}\n--restore-from takes {}", Source::FORMS))
+            Error::other(format!("{error}\n--restore-from takes {}", Source::FORMS))
         })?;
         let loaded = Loaded::restore(fetch, &plan, scratch)?;
         for object in &loaded.state.corrupt {
@@ -193,7 +192,7 @@ impl Founder {
         Ok(loaded)
     }
 
-    fn write(&self, loaded: Loaded, start: i64) -> Result<String, Failure> {
+    fn write(&self, loaded: Loaded, start: i64) -> Result<String, Error> {
         let progress = loaded.state.progress;
         loaded.write(&self.files(), start)?;
         Ok(format!("revision {} as of {}", progress.revision, Moment(progress.time_ms)))

@@ -10,9 +10,8 @@ use backend::{
     engine::{BackendFile, DbFile},
     snapshot::DbSnapshot,
 };
-use go_flags::exit::Failure;
 
-use crate::{Reporter, fetch::file_error};
+use crate::{Error, Reporter, fetch::file_error};
 
 /// What to do with the hash at the end of a snapshot.
 #[derive(Clone, Copy)]
@@ -55,7 +54,7 @@ pub fn is_backend(path: &Path) -> bool {
 }
 
 /// Opens the file of a backend for reading, and verifies all its rows.
-pub fn open_backend(path: &Path, reporter: Reporter) -> Result<BackendFile, Failure> {
+pub fn open_backend(path: &Path, reporter: Reporter) -> Result<BackendFile, Error> {
     let name = path.display();
     let file = BackendFile::open(path).map_err(|error| explain_torn(path, error))?;
     if file.has_lost_meta {
@@ -73,13 +72,13 @@ pub fn open_backend(path: &Path, reporter: Reporter) -> Result<BackendFile, Fail
 }
 
 /// Adds the usual cause and the remedy to a defect of the backend's file at `path`.
-pub fn explain_torn(path: &Path, error: backend::Error) -> Failure {
+pub fn explain_torn(path: &Path, error: backend::Error) -> Error {
     let what = match error {
         backend::Error::CorruptPages { what, .. } => what,
         backend::Error::MixedCommits => error.to_string(),
         error => return error.into(),
     };
-    Failure::error(format!(
+    Error::other(format!(
         "{} is torn or corrupt: {what}. A copy is torn if its member writes while it is made: copy \
          the file again, at best from a stopped member, or use `etcdctl snapshot save`",
         path.display()
@@ -87,7 +86,7 @@ pub fn explain_torn(path: &Path, error: backend::Error) -> Failure {
 }
 
 /// Returns the database that a snapshot of `backend` would have, as a file without a name in `dir`.
-pub fn of_backend(backend: &dyn Backend, dir: &Path) -> Result<Db<DbFile>, Failure> {
+pub fn of_backend(backend: &dyn Backend, dir: &Path) -> Result<Db<DbFile>, Error> {
     let mut file =
         tempfile::tempfile_in(dir).map_err(|error| file_error("create a file in", dir, &error))?;
     DbSnapshot::plan(&*backend.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
@@ -95,10 +94,10 @@ pub fn of_backend(backend: &dyn Backend, dir: &Path) -> Result<Db<DbFile>, Failu
 }
 
 /// Opens a file that should be a database, and fails if it is clearly something else.
-pub fn open(path: &Path) -> Result<DbFile, Failure> {
+pub fn open(path: &Path) -> Result<DbFile, Error> {
     let file = DbFile::open(path).map_err(|error| match error {
         backend::Error::Io { source, .. } => file_error("open", path, &source),
-        error => Failure::error(error),
+        error => Error::other(error),
     })?;
     if path.is_dir() {
         return Err(file_error("read", path, &std::io::ErrorKind::IsADirectory.into()));
@@ -107,12 +106,12 @@ pub fn open(path: &Path) -> Result<DbFile, Failure> {
     let name = path.display();
     // A pipe has no length, and does not support random access.
     if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
-        return Err(Failure::error(format!(
+        return Err(Error::other(format!(
             "{name} is not a regular file: save the data to a file first"
         )));
     }
     if file.is_empty() {
-        return Err(Failure::error(format!("{name} is empty")));
+        return Err(Error::other(format!("{name} is empty")));
     }
 
     let mut start = [0; 8];
@@ -120,10 +119,10 @@ pub fn open(path: &Path) -> Result<DbFile, Failure> {
     if file.read_at(0, &mut start).is_ok()
         && let Some((_, what)) = WRAPPED.iter().find(|(magic, _)| start.starts_with(magic))
     {
-        return Err(Failure::error(format!("{name} is {what}")));
+        return Err(Error::other(format!("{name} is {what}")));
     }
     if is_backend(path) {
-        return Err(Failure::error(format!("{name} is an oxetcd backend, not a snapshot")));
+        return Err(Error::other(format!("{name} is an oxetcd backend, not a snapshot")));
     }
     Ok(file)
 }
@@ -134,7 +133,7 @@ pub fn verified(
     path: &Path,
     skip: bool,
     reporter: Reporter,
-) -> Result<DbFile, Failure> {
+) -> Result<DbFile, Error> {
     let missing = "snapshot missing hash but --skip-hash-check=false";
     let check = if skip { HashCheck::Skip } else { HashCheck::Require { missing } };
     without_hash(file, path, check, reporter)
@@ -151,11 +150,11 @@ pub(crate) fn without_hash(
     path: &Path,
     check: HashCheck<'_>,
     reporter: Reporter,
-) -> Result<DbFile, Failure> {
+) -> Result<DbFile, Error> {
     let len = file.len();
     if len < SHA256_OUTPUT_LEN as u64 {
         let name = path.display();
-        return Err(Failure::error(format!(
+        return Err(Error::other(format!(
             "{name} is not a valid snapshot: it has only {len} bytes"
         )));
     }
@@ -164,8 +163,8 @@ pub(crate) fn without_hash(
         let HashCheck::Require { missing } = check else { return Ok(file) };
         // Skipping the check is good advice only if the file is a complete database.
         return Err(match Db::open(file) {
-            Ok(_) => Failure::error(missing),
-            Err(error) => Failure::error(format!(
+            Ok(_) => Error::other(missing),
+            Err(error) => Error::other(format!(
                 "{} is truncated or not a snapshot: {error}; copy or save it again, or restore \
                  another one",
                 path.display()
@@ -182,7 +181,7 @@ pub(crate) fn without_hash(
         if actual.as_ref() != expected {
             let expected = go_bytes(&expected);
             let actual = go_bytes(actual.as_ref());
-            return Err(Failure::error(format!("expected sha256 {expected}, got {actual}")));
+            return Err(Error::other(format!("expected sha256 {expected}, got {actual}")));
         }
     }
     Ok(file.without_last(SHA256_OUTPUT_LEN as u64))

@@ -14,9 +14,8 @@ use backup::{
     revisions::{self, Choice, Earlier, Warning},
     succession::{Installation, REQUEST, Survey},
 };
-use go_flags::exit::Failure;
 
-use crate::{Fetch, Reporter, now_ms, record::Record};
+use crate::{Error, Fetch, Reporter, now_ms, record::Record};
 
 /// How often a restore reads the records again after a concurrent restore has written one.
 const ATTEMPTS: usize = 3;
@@ -137,7 +136,7 @@ impl Start {
         catalog: &Catalog,
         member: &NewMember<'_>,
         bump: u64,
-    ) -> Result<Start, Failure> {
+    ) -> Result<Start, Error> {
         for _ in 0..ATTEMPTS {
             let newest = Record::newest(fetch);
             let time_ms = now_ms();
@@ -161,7 +160,7 @@ impl Start {
 
             let revision = (next.checked_add_unsigned(bump))
                 .filter(|revision| *revision < i64::MAX / 2)
-                .ok_or_else(|| Failure::bad_args("--bump-revision is too large"))?;
+                .ok_or_else(|| Error::Arguments("--bump-revision is too large".into()))?;
             let record = Record {
                 number: earlier.map_or(1, |record| record.number.saturating_add(1)),
                 start: Earlier { revision, time_ms },
@@ -187,7 +186,7 @@ impl Start {
             return Ok(Start { revision, joined: None, record });
         }
 
-        Err(Failure::error(
+        Err(Error::other(
             "other restores of this backup are running at the same time; restore one member first, \
              and use the commands that it prints for the others",
         ))
@@ -203,11 +202,11 @@ fn is_outdated_attempt(record: &Record, catalog: &Catalog, member: &str, bump: u
 
 /// Joins a recorded restore. A member that cannot write to the record may have been restored before
 /// without a trace, and would repeat that cluster's revisions. A new restore would start at `next`.
-fn join(fetch: &Fetch, record: &Record, next: i64) -> Result<Start, Failure> {
+fn join(fetch: &Fetch, record: &Record, next: i64) -> Result<Start, Error> {
     let revision = record.start.revision;
     // Creating the record again changes nothing, but needs the permission to write.
     if let Err(error) = record.create(fetch) {
-        return Err(Failure::error(format!(
+        return Err(Error::other(format!(
             "cannot tell whether this member belongs to {record}, because its record cannot be \
              updated: {error}. If that cluster has not been started yet, join it with \
              --start-revision {revision}. Otherwise, restore all members with --start-revision {next}",
@@ -225,7 +224,7 @@ fn join(fetch: &Fetch, record: &Record, next: i64) -> Result<Start, Failure> {
     Ok(Start::joining(record))
 }
 
-fn warn_unrecorded(fetch: &Fetch, error: &Failure) {
+fn warn_unrecorded(fetch: &Fetch, error: &Error) {
     (fetch.reporter.warn)(&format!("could not record this restore in object storage: {error}"));
 }
 
@@ -261,7 +260,7 @@ mod tests {
         NewMember { name, state: "state", cluster: "cluster", installation: &OWN }
     }
 
-    fn decide(fetch: &Fetch, member: NewMember<'_>) -> Result<i64, Failure> {
+    fn decide(fetch: &Fetch, member: NewMember<'_>) -> Result<i64, Error> {
         let start = Start::decide(fetch, &Catalog::default(), &member, 0)?;
         start.finish(fetch, member.name);
         Ok(start.revision)
@@ -291,7 +290,7 @@ mod tests {
             Start::given(&unwritable, &Catalog::default(), &member("b"), first).revision,
             first
         );
-        assert_eq!(decide(&fetch, member("c")), Ok(first));
+        assert_eq!(decide(&fetch, member("c")).unwrap(), first);
         assert!(decide(&fetch, member("c")).unwrap() > first);
     }
 
@@ -299,7 +298,7 @@ mod tests {
     fn only_a_missing_member_of_the_same_state_and_cluster_joins() {
         let (_directory, fetch) = empty_backup();
         Start::given(&fetch, &Catalog::default(), &member("a"), 1 << 50).finish(&fetch, "a");
-        assert_eq!(fetch.list(""), Ok(Vec::new()));
+        assert_eq!(fetch.list("").unwrap(), []);
         let first = decide(&fetch, member("a")).unwrap();
         Start::given(&fetch, &Catalog::default(), &member("b"), first).finish(&fetch, "b");
         let second = decide(&fetch, member("b")).unwrap();
@@ -315,7 +314,7 @@ mod tests {
         let installation = &Installation::at(["staging:2380"]);
         let drill = decide(&fetch, NewMember { cluster: "drill", installation, ..member("a") });
         assert!(drill.unwrap() > first);
-        assert_eq!(decide(&fetch, member("b")), Ok(first));
+        assert_eq!(decide(&fetch, member("b")).unwrap(), first);
         assert!(Start::given(&fetch, &Catalog::default(), &member("c"), first).joined.is_some());
     }
 

@@ -10,6 +10,7 @@ use std::{
 use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use backend::{
     Backend,
+    bbolt::Source as _,
     engine::{DbFile, LmdbBackend, LmdbOptions},
 };
 use backup::{
@@ -18,12 +19,12 @@ use backup::{
     replay::{self, Change, Replay, ReplayError},
     segment::SAMPLING_MS,
 };
-use go_flags::exit::Failure;
 use membership::Membership;
 use mvcc::{RangeQuery, Store};
 use tempfile::TempDir;
 
 use crate::{
+    Error,
     fetch::{Fetch, file_error},
     layered::Layered,
     route::Route,
@@ -48,7 +49,7 @@ struct Files {
 }
 
 impl Files {
-    fn create(directory: &Path) -> Result<Files, Failure> {
+    fn create(directory: &Path) -> Result<Files, Error> {
         let db = directory.join("db");
         let store = directory.join("store");
         let snapshot =
@@ -62,7 +63,7 @@ impl Files {
 impl State {
     /// Follows a plan in unlinked files under `$TMPDIR`, so that no decrypted data outlasts the
     /// process, however that ends.
-    pub fn temporary(fetch: &Fetch, plan: &Plan) -> Result<State, Failure> {
+    pub fn temporary(fetch: &Fetch, plan: &Plan) -> Result<State, Error> {
         State::observed(fetch, plan, &mut |_| {})
     }
 
@@ -72,7 +73,7 @@ impl State {
         fetch: &Fetch,
         plan: &Plan,
         observe: &mut dyn FnMut(&Change<'_>),
-    ) -> Result<State, Failure> {
+    ) -> Result<State, Error> {
         let private = fs::Permissions::from_mode(0o700);
         let directory = tempfile::Builder::new().prefix("backup-").permissions(private).tempdir();
         let directory =
@@ -91,7 +92,7 @@ impl State {
         plan: &Plan,
         directory: &Path,
         observe: &mut dyn FnMut(&Change<'_>),
-    ) -> Result<State, Failure> {
+    ) -> Result<State, Error> {
         State::fill(fetch, plan, Files::create(directory)?, observe)
     }
 
@@ -100,12 +101,11 @@ impl State {
         plan: &Plan,
         files: Files,
         observe: &mut dyn FnMut(&Change<'_>),
-    ) -> Result<State, Failure> {
+    ) -> Result<State, Error> {
         let mut route = Route::new(fetch, plan);
         let info = route.snapshot(&files.snapshot, &files.snapshot_path)?;
-        let mut loading =
-            (fetch.reporter.begin)("loading the full backup", files.snapshot.metadata()?.len());
         let snapshot = DbFile::of(files.snapshot, &files.snapshot_path)?;
+        let mut loading = (fetch.reporter.begin)("loading the full backup", snapshot.len());
         // Its checksum was verified during the download.
         let layered = Layered::open(snapshot, files.changes, &mut |bytes| {
             loading(bytes);
@@ -127,13 +127,13 @@ impl State {
         info: &Info,
         backend: Arc<dyn Backend>,
         observe: &mut dyn FnMut(&Change<'_>),
-    ) -> Result<State, Failure> {
+    ) -> Result<State, Error> {
         let fetch = route.fetch;
         let failed = |error: ReplayError| {
             fetch.note_corruption(error.is_corruption());
             match error {
                 ReplayError::Target(error) => fetch.missed_target(&error),
-                error => Failure::error(error),
+                error => Error::other(error),
             }
         };
 
@@ -145,7 +145,7 @@ impl State {
             let found = hash.hash;
             let expected = info.hash_kv;
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
-            return Err(Failure::error(message));
+            return Err(Error::other(message));
         }
 
         route.apply(&mut replay, observe)?;
@@ -162,12 +162,12 @@ impl State {
     }
 
     /// Returns the members and the cluster version. The cluster ID is not set.
-    pub fn members(&self) -> Result<Membership, Failure> {
-        Ok(Membership::load(&*self.backend.read()?, Default::default(), 0)?)
+    pub fn members(&self) -> Result<Membership, Error> {
+        Membership::load(&*self.backend.read()?, Default::default(), 0).map_err(Error::other)
     }
 
-    pub fn keys(&self) -> Result<Keys, Failure> {
-        let opened = Store::open(self.backend.clone()).map_err(Failure::error)?;
+    pub fn keys(&self) -> Result<Keys, Error> {
+        let opened = Store::open(self.backend.clone()).map_err(Error::other)?;
         Ok(Keys(opened.store))
     }
 }
@@ -176,12 +176,12 @@ pub struct Keys(Store);
 
 impl Keys {
     /// Serves a range request as a member would have. Returns the keys, and whether there are more.
-    pub fn range(&self, request: &RangeRequest) -> Result<(Vec<KeyValue>, bool), Failure> {
+    pub fn range(&self, request: &RangeRequest) -> Result<(Vec<KeyValue>, bool), Error> {
         let response = self.0.range(&RangeQuery::from(request));
         let response = response
-            .map_err(|error| Failure::error(format!("failed to read the backup: {error}")))?;
+            .map_err(|error| Error::other(format!("failed to read the backup: {error}")))?;
         let kvs: Result<Vec<_>, _> = response.kvs.iter().map(|kv| kv.decode()).collect();
-        Ok((kvs.map_err(Failure::error)?, response.more))
+        Ok((kvs.map_err(Error::other)?, response.more))
     }
 }
 

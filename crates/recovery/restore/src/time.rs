@@ -49,7 +49,7 @@ fn ago_ms(text: &str) -> Option<u64> {
 }
 
 /// Returns whether a text is a date without a zone, which is read as UTC.
-pub(crate) fn lacks_zone(text: &str) -> bool {
+pub fn lacks_zone(text: &str) -> bool {
     zoned_date(&text.trim().to_ascii_uppercase()).is_some_and(|(_, has_zone)| !has_zone)
 }
 

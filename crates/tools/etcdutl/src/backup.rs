@@ -29,10 +29,8 @@ use backend::{
 };
 use go_flags::{exit::Failure, flag::Flags};
 use prost::Message;
-use restore::{
-    copy::{Copy, Edit},
-    flags::REPORTER,
-};
+use restore::copy::{Copy, Edit};
+use restore_cli::REPORTER;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 
@@ -241,7 +239,7 @@ fn without_members<S: Source>(db: &Db<S>, target: &Path) -> Result<(), Failure> 
         let edit = Edit { clear: true, ..Edit::default() };
         (bucket.name().as_bytes().to_vec(), edit)
     };
-    Copy::plan(Some(db), MEMBERS.map(clear).into())?.write(target, REPORTER)
+    Ok(Copy::plan(Some(db), MEMBERS.map(clear).into())?.write(target, REPORTER)?)
 }
 
 /// Writes a database that has only the applied index and term.
@@ -253,7 +251,7 @@ fn empty_database(target: &Path, state: &HardState) -> Result<(), Failure> {
             edit.put(key, value);
         }
     }
-    Copy::plan(None, edits)?.write(target, REPORTER)
+    Ok(Copy::plan(None, edits)?.write(target, REPORTER)?)
 }
 
 /// Writes a WAL with new random member and cluster IDs.

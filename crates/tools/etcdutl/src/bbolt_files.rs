@@ -20,7 +20,8 @@ use go_text::{
     hex,
     quote::{is_printable_text, quote},
 };
-use restore::{copy::Copy, flags::REPORTER, snapshot};
+use restore::{copy::Copy, snapshot};
+use restore_cli::REPORTER;
 use serde_json::json;
 
 use crate::{
@@ -133,10 +134,8 @@ fn open_file(path: &Path) -> Result<File, Failure> {
         return Err(io("read", path, &std::io::ErrorKind::IsADirectory.into()));
     }
     if snapshot::is_backend(path) {
-        return snapshot::of_backend(
-            &snapshot::open_backend(path, REPORTER)?,
-            &std::env::temp_dir(),
-        );
+        let backend = snapshot::open_backend(path, REPORTER)?;
+        return Ok(snapshot::of_backend(&backend, &std::env::temp_dir())?);
     }
     open::open_db(path, Share::Readers, None)
 }

@@ -270,7 +270,7 @@ static FROM_BACKUP: Command = Command::new(
     from_backup,
 )
 .flags(&[
-    restore::flags::AT,
+    restore_cli::AT,
     Flag::new(
         "bump-revision",
         Kind::Uint,
@@ -278,9 +278,9 @@ static FROM_BACKUP: Command = Command::new(
     ),
     Flag::new("data-dir", Kind::Text, "Path to the output data directory"),
     Flag::new("dry-run", Kind::Bool, "Show what would be restored without writing anything"),
-    restore::flags::KEY_FILE,
-    restore::flags::FROM,
-    restore::flags::INDEX,
+    restore_cli::KEY_FILE,
+    restore_cli::FROM,
+    restore_cli::INDEX,
     Flag::new(
         PEER_URLS.name,
         Kind::Text,
@@ -297,13 +297,13 @@ static FROM_BACKUP: Command = Command::new(
         Kind::Text,
         "Member to restore (default: the only voting member, or else a new single member)",
     ),
-    restore::flags::REVISION,
+    restore_cli::REVISION,
     Flag::new(
         "start-revision",
         Kind::Int,
         "Revision after which new revisions start, as printed by the restore of the first member",
     ),
-    restore::flags::TIMELINE,
+    restore_cli::TIMELINE,
     WAL_DIR,
 ]);
 
@@ -436,7 +436,7 @@ fn from_backup(invocation: &Invocation) -> Result<String, CommandError> {
     Ok(from_backup::restore(from_backup::FromBackup {
         url: flags.text("from").to_owned(),
         key_file: Some(flags.text("encryption-key").to_owned()).filter(|path| !path.is_empty()),
-        selection: restore::flags::selection(flags)?,
+        selection: restore_cli::selection(flags)?,
         start_revision: flags.changed("start-revision").then(|| flags.int("start-revision")),
         bump_revision: flags.uint("bump-revision"),
         dry_run: flags.bool("dry-run"),

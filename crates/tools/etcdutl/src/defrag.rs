@@ -8,10 +8,8 @@ use backend::{
 };
 use go_flags::exit::{Failure, Outcome};
 use go_text::size;
-use restore::{
-    copy::{Copy, Edit},
-    flags::REPORTER,
-};
+use restore::copy::{Copy, Edit};
+use restore_cli::REPORTER;
 use serde_json::Value;
 use vfs::{
     Fs,

@@ -17,7 +17,8 @@ use backup::{
     succession::Installation,
 };
 use go_flags::{exit::Failure, progress::warn};
-use restore::{Fetch, NewMember, Start, create::installation, direct::Loaded, flags::REPORTER};
+use restore::{Fetch, NewMember, Start, create::installation, direct::Loaded};
+use restore_cli::{REPORTER, failure};
 
 use crate::snapshot::{self, Creation};
 
@@ -55,7 +56,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     Creation::check(&config.member)?;
     let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new), REPORTER)?;
     let mut survey = fetch.survey(own)?;
-    let plan = fetch.plan_for(&survey, &config.selection)?;
+    let plan = fetch.plan_for(&survey, &config.selection).map_err(failure)?;
     if config.dry_run {
         return dry_run(&fetch, &plan, config);
     }
@@ -79,7 +80,9 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     };
     let start = match config.start_revision {
         Some(revision) => Start::given(&fetch, &survey.catalog, &new, revision),
-        None => Start::decide(&fetch, &survey.catalog, &new, config.bump_revision)?,
+        None => {
+            Start::decide(&fetch, &survey.catalog, &new, config.bump_revision).map_err(failure)?
+        }
     };
     let revision = start.revision;
     if revision >= revisions::ROUNDED {
@@ -99,7 +102,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     let skipped: String =
         restored.state.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
     let is_for_etcd =
-        creation.stage(&member.name, &cluster, |files| restored.write(files, revision))?;
+        creation.stage(&member.name, &cluster, |files| Ok(restored.write(files, revision)?))?;
     if config.start_revision.is_none() {
         start.name_successor(&fetch, &mut survey, plan.timeline, id);
     }

@@ -7,7 +7,8 @@ use datadir::DataDir;
 use go_flags::exit::Failure;
 use mvcc::{HashKv, ReadError, Store};
 use repair::readers::{log::Log, tail};
-use restore::{flags::REPORTER, snapshot::open_backend};
+use restore::snapshot::open_backend;
+use restore_cli::REPORTER;
 use vfs::os::OsFs;
 
 use crate::{

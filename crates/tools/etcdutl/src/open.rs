@@ -127,7 +127,7 @@ fn with_advice(path: &Path, failure: Failure) -> Failure {
 /// Opens a file that should be a database, without validating it. Warns about the age of one that
 /// a reversible member has written, wherever it is now.
 pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
-    let file = restore::snapshot::open(path).and_then(|file| {
+    let file = restore::snapshot::open(path).map_err(Failure::error).and_then(|file| {
         let name = path.display();
         match Db::open(&file).map(|db| db.mark()) {
             Ok(Some(_)) if has_all_writes(path) => return Ok(file),
@@ -153,7 +153,7 @@ pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
 
 /// Opens the database in a snapshot file, and verifies its hash unless `skip` is set.
 pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
-    restore::snapshot::verified(file(path)?, path, skip, restore::flags::REPORTER)
+    Ok(restore::snapshot::verified(file(path)?, path, skip, restore_cli::REPORTER)?)
 }
 
 /// Fails unless a file ends with the hash of its content, or with a whole page as a copy of `db`.
@@ -167,9 +167,9 @@ pub(crate) fn check_hash(path: &Path) -> Result<(), Failure> {
         _ if !restore::snapshot::has_hash(&file) => {
             Err(corrupt("its end is cut off or has surplus bytes"))
         }
-        _ => restore::snapshot::verified(file, path, false, restore::flags::REPORTER)
+        _ => restore::snapshot::verified(file, path, false, restore_cli::REPORTER)
             .map(drop)
-            .map_err(|failure| corrupt(&failure.message)),
+            .map_err(|error| corrupt(&error.to_string())),
     }
 }
 

@@ -18,7 +18,7 @@ use go_flags::{
     Command, Group,
     flag::{Flag, Kind},
 };
-use restore::flags::{FROM, KEY_FILE, TIMELINE};
+use restore_cli::{FROM, KEY_FILE, TIMELINE};
 
 use super::endpoint::CLUSTER;
 

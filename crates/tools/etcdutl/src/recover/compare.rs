@@ -13,7 +13,8 @@ use backup::{
 use datadir::DataDir;
 use go_flags::progress::Step;
 use repair::rules::plan::Plan;
-use restore::{Fetch, flags::REPORTER};
+use restore::Fetch;
+use restore_cli::REPORTER;
 
 use super::collect::Found;
 

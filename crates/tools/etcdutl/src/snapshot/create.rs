@@ -28,8 +28,8 @@ use repair::rules::restored;
 use restore::{
     copy::Rows,
     create::{self, NewData, NewFiles},
-    flags::REPORTER,
 };
+use restore_cli::REPORTER;
 
 use super::{
     places::{Places, nearest_existing},
@@ -85,7 +85,7 @@ pub(crate) fn act_as_owner(config: &Restore) -> datadir::Acting {
 
 /// Returns the members of the new cluster, with the checks of a first start.
 pub(crate) fn cluster(config: &Restore) -> Result<Membership, Failure> {
-    create::cluster(&config.name, &config.peer_urls, &config.initial_cluster, &config.token)
+    Ok(create::cluster(&config.name, &config.peer_urls, &config.initial_cluster, &config.token)?)
 }
 
 /// Fails unless a `--start-revision` is above the restored revision.
@@ -223,7 +223,7 @@ impl Creation {
         }
         given.map_or(Ok(()), |start| check_start(start, data.revision))?;
 
-        self.stage(&config.name, &cluster, |files| data.write(files, v2))?;
+        self.stage(&config.name, &cluster, |files| Ok(data.write(files, v2)?))?;
         let token = state.map(|state| Token {
             text: token,
             last_row: state.last_row(),

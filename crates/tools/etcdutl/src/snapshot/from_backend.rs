@@ -22,9 +22,9 @@ use repair::readers::{
 };
 use restore::{
     copy::Rows,
-    flags::REPORTER,
     snapshot::{explain_torn, is_backend, open_backend},
 };
+use restore_cli::REPORTER;
 use vfs::os::{FlockOperation, Lockable, OsFs};
 use wal::Wal;
 
@@ -197,7 +197,7 @@ fn read(file: &Path, place: &Place, is_alone: bool, work: &Path) -> Result<Data,
         Place::Stopped { dir, .. } => {
             // The whole directory may be a copy. Other defects are left to the salvage.
             if let Err(error @ backend::Error::MixedCommits) = BackendFile::open(file) {
-                return Err(explain_torn(file, error));
+                return Err(explain_torn(file, error).into());
             }
             let copy = open_copy(file, work)?;
             Ok(Data { tail: apply_tail(dir, &copy, is_alone)?, copy })

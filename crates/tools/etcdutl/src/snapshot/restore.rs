@@ -7,7 +7,8 @@ use backend::bbolt::Db;
 use backup::revisions::Choice;
 use go_flags::exit::Failure;
 use go_text::quote::shell_word;
-use restore::{Start, copy::Rows, flags::REPORTER};
+use restore::{Start, copy::Rows};
+use restore_cli::REPORTER;
 use serde_json::Value;
 
 use super::{

@@ -12,7 +12,8 @@ use backend::{
 use go_flags::exit::Failure;
 use go_text::{quote::quote, size};
 use prost::Message;
-use restore::{copy::Rows, flags::REPORTER, snapshot};
+use restore::{copy::Rows, snapshot};
+use restore_cli::REPORTER;
 
 use crate::{
     open::{self, Timeout},
@@ -100,6 +101,7 @@ fn of_backend(backend: &dyn Backend) -> Result<Status, Failure> {
         Rows::scan(&backend, &name, &mut |key, value| {
             layout.entry(key, value)?;
             sums.add(&name, &Entry { key, value, is_bucket: false, page: 0 })
+                .map_err(restore::Error::other)
         })?;
     }
 

@@ -29,7 +29,7 @@ const OLD: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn ls(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let fetch = restore::flags::open(&session.flags)?;
+    let fetch = restore_cli::open(&session.flags)?;
     go_flags::lost::no_arguments(invocation)?;
     let catalog = fetch.catalog()?;
     let rows = rows(&catalog);
@@ -116,13 +116,13 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     if flags.signed_duration("max-age").nanos() < 0 {
         return Err(Failure::bad_args("--max-age must not be negative"));
     }
-    let fetch = restore::flags::open(flags)?;
+    let fetch = restore_cli::open(flags)?;
     go_flags::lost::no_arguments(invocation)?;
     let began = Instant::now();
     let began_ms = restore::now_ms();
     let catalog = fetch.catalog()?;
-    let selection = with_live_timeline(&session, &catalog, restore::flags::selection(flags)?);
-    let plan = fetch.plan(&catalog, &selection)?;
+    let selection = with_live_timeline(&session, &catalog, restore_cli::selection(flags)?);
+    let plan = fetch.plan(&catalog, &selection).map_err(restore_cli::failure)?;
     if selection.live_timeline.is_some() {
         eprintln!(
             "Warning: several timelines could be the latest one, so this verifies the running \
@@ -140,7 +140,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         }
         failure
     };
-    let restored = State::temporary(&fetch, &plan).map_err(failed)?;
+    let restored = State::temporary(&fetch, &plan).map_err(|error| failed(error.into()))?;
     let state = restored.progress;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let age_ms = restore::now_ms().saturating_sub(state.time_ms);

@@ -180,7 +180,7 @@ impl<'a> Search<'a> {
         let (timeline, full, _) = self.bounds[number];
         let plan =
             self.catalog.timelines[&timeline].plan_from(timeline, full, Target::Index(index));
-        State::observed(self.fetch, &plan, observe)
+        Ok(State::observed(self.fetch, &plan, observe)?)
     }
 
     fn read(&self, number: usize) -> Result<Period, Failure> {

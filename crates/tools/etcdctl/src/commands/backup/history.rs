@@ -25,10 +25,8 @@ use inspect::key_view::decode::{
     print::{MANAGED_FIELDS, Printer, REVEAL},
     text,
 };
-use restore::{
-    Fetch, State,
-    flags::{FROM, KEY_FILE, TIMELINE},
-};
+use restore::{Fetch, State};
+use restore_cli::{FROM, KEY_FILE, TIMELINE};
 use serde_json::json;
 
 use super::{
@@ -175,7 +173,7 @@ fn run(invocation: &Invocation) -> Outcome {
         })?,
     };
     let limit = usize::try_from(flags.uint("limit")).unwrap_or(0);
-    let found = read(&session, &restore::flags::open(flags)?, key, since_ms)?;
+    let found = read(&session, &restore_cli::open(flags)?, key, since_ms)?;
     let versions = &found.list;
     if versions.is_empty() {
         found.check(limit)?;
@@ -206,7 +204,7 @@ fn run(invocation: &Invocation) -> Outcome {
 /// Replays the backup from the last full backup before `since_ms`.
 fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<Versions, Failure> {
     let catalog = fetch.catalog()?;
-    let selection = restore::flags::selection(&session.flags)?;
+    let selection = restore_cli::selection(&session.flags)?;
     let spans = catalog.spans_of(&catalog.timelines(&selection).map_err(Failure::error)?);
     let skipped = spans.iter().rposition(|span| span.first().time_ms <= since_ms).unwrap_or(0);
     let mut versions = Versions::default();
@@ -231,8 +229,10 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
         }
         let plan =
             |index| catalog.timelines[&timeline].plan_from(timeline, full, Target::Index(index));
-        let mut replay = || -> Result<(i64, u64), Failure> {
-            let kv = Source::backup(&State::temporary(fetch, &plan(full.index))?)?.get(key)?;
+        let mut replay = || -> Result<(i64, u64), restore::Error> {
+            let kv = Source::backup(&State::temporary(fetch, &plan(full.index))?)
+                .and_then(|source| source.get(key))
+                .map_err(restore::Error::other)?;
             versions.add(Version {
                 index: full.index,
                 revision: kv.as_ref().map_or(full.revision, |kv| kv.mod_revision),
@@ -280,8 +280,11 @@ pub(super) fn missing_end(catalog: &Catalog, selection: &Selection) -> Option<St
 
 /// Rewords the failure of a replay for this command, which has no flags that select a restore
 /// point.
-fn explain(failure: &Failure) -> String {
-    let why = failure.without_advice();
+fn explain(error: &restore::Error) -> String {
+    let why = match error {
+        restore::Error::Unreachable { why, .. } => why.clone(),
+        error => error.to_string(),
+    };
     format!("{why}. To leave that part of the backup out, use --since or --timeline")
 }
 

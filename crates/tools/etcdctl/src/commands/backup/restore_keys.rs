@@ -24,7 +24,7 @@ use inspect::key_view::decode::{
     print::{MANAGED_FIELDS, REVEAL},
     text,
 };
-use restore::flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
+use restore_cli::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
 
 use super::{
     apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
@@ -144,7 +144,7 @@ fn run(invocation: &Invocation) -> Outcome {
         return Err(Failure::bad_args("--missing-only and --delete-newer cannot be used together"));
     }
     check_time_is_whole(flags.text(AT.name), &invocation.args)?;
-    let selection = restore::flags::selection(flags)?;
+    let selection = restore_cli::selection(flags)?;
     if selection.target == Target::Latest {
         return Err(Failure::bad_args("no restore point was given: use --at or --revision"));
     }
@@ -152,7 +152,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let json = apply::is_json(&session)?;
 
-    let fetch = restore::flags::open(&session.flags)?;
+    let fetch = restore_cli::open(&session.flags)?;
     let selection = with_live_timeline(&session, &fetch.catalog()?, selection);
     let state = restored(&session, &fetch, selection, &first)?;
     let (now, revision) = Source::cluster(&session, &first)?;

@@ -17,10 +17,8 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use inspect::key_view::decode::text;
-use restore::{
-    State,
-    flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE},
-};
+use restore::State;
+use restore_cli::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
 use serde_json::{Value, json};
 
 use self::{
@@ -84,11 +82,11 @@ fn run(invocation: &Invocation) -> Outcome {
     let flags = &invocation.flags;
     let layout = Layout::new(flags.text("etcd-prefix"), name)?;
     let exclusions = Exclusions::from_flags(flags)?;
-    let selection = restore::flags::selection(flags)?;
+    let selection = restore_cli::selection(flags)?;
     let asks = apply::will_ask(flags)?;
     let session = Session::open(invocation)?;
     let json = apply::is_json(&session)?;
-    let fetch = restore::flags::open(&session.flags)?;
+    let fetch = restore_cli::open(&session.flags)?;
     let selection = with_live_timeline(&session, &fetch.catalog()?, selection);
 
     let key = layout.namespace_key();

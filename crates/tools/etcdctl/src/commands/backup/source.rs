@@ -27,7 +27,7 @@ impl<'a> Source<'a> {
     /// Reads a restored state.
     pub(super) fn backup(state: &'a State) -> Result<Source<'a>, Failure> {
         let keys = state.keys()?;
-        Ok(Source { read: Box::new(move |request| keys.range(request)) })
+        Ok(Source { read: Box::new(move |request| Ok(keys.range(request)?)) })
     }
 
     /// Reads the running cluster at its current revision, which is also returned. The user must
@@ -88,7 +88,8 @@ pub(super) fn restored(
              rollback or a loss of data, pass --timeline."
         );
     }
-    State::temporary(fetch, &fetch.plan(&catalog, &selection)?)
+    let plan = fetch.plan(&catalog, &selection).map_err(restore_cli::failure)?;
+    Ok(State::temporary(fetch, &plan)?)
 }
 
 /// Returns the request for all keys with a prefix.

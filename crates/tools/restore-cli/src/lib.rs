@@ -1,5 +1,7 @@
-//! The flags that select a state of a backup. `etcdutl restore` and the `etcdctl backup` commands
-//! share them.
+//! The command line of the library `restore`: the flags that select a state of a backup, the
+//! reports of progress, and the exit codes. `etcdutl` and the `etcdctl backup` commands share it.
+
+#![forbid(unsafe_code)]
 
 use std::path::Path;
 
@@ -13,8 +15,7 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
     progress,
 };
-
-use crate::{Fetch, Reporter, time};
+use restore::{Error, Fetch, Reporter, lacks_zone, now_ms, parse_time};
 
 /// The reporter of a command, which writes to standard error.
 pub const REPORTER: Reporter = Reporter { begin: progress::begin, warn: progress::warn };
@@ -44,6 +45,15 @@ pub const INDEX: Flag = Flag::new(
     "Raft index to restore to, as printed for a restore point, instead of --at",
 );
 
+/// Gives an error its exit code. `?` alone yields the general one, which is wrong after a call that
+/// checks arguments, such as [`Fetch::plan`].
+pub fn failure(error: Error) -> Failure {
+    match error {
+        Error::Arguments(message) => Failure::bad_args(message),
+        error => Failure::error(error),
+    }
+}
+
 /// Returns the flags, if the command has this one and it was given.
 fn given<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a Flags> {
     (flags.find(flag.name).is_some() && flags.changed(flag.name)).then_some(flags)
@@ -57,12 +67,12 @@ fn text<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a str> {
 pub fn open(flags: &Flags) -> Result<Fetch, Failure> {
     let missing = || Failure::bad_args("--from is required: give the URL of the backup");
     let url = text(flags, &FROM).ok_or_else(missing)?;
-    Fetch::open(url, text(flags, &KEY_FILE).map(Path::new), REPORTER)
+    Fetch::open(url, text(flags, &KEY_FILE).map(Path::new), REPORTER).map_err(failure)
 }
 
 /// Parses whichever of [`AT`], [`REVISION`], [`INDEX`] and [`TIMELINE`] the command has.
 pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
-    let now_ms = time::now_ms();
+    let now_ms = now_ms();
     let target = target(flags, now_ms)?;
     let timeline = text(flags, &TIMELINE).map(|name| {
         let invalid = || Failure::bad_args(format!("{name:?} is not a valid timeline name"));
@@ -77,7 +87,7 @@ fn target(flags: &Flags, now_ms: u64) -> Result<Target, Failure> {
     // An unset variable must not select the latest state.
     let at = given(flags, &AT).map(|flags| flags.text(AT.name));
     let at = at.filter(|at| !at.is_empty() || revision.is_none() && index.is_none());
-    if let Some(at) = at.filter(|at| time::lacks_zone(at)) {
+    if let Some(at) = at.filter(|at| lacks_zone(at)) {
         progress::warn(&format!(
             "--at {at:?} has no time zone, and is read as UTC; for a local time, add its offset, \
              such as +01:00"
@@ -86,7 +96,7 @@ fn target(flags: &Flags, now_ms: u64) -> Result<Target, Failure> {
 
     Ok(match (at, revision, index) {
         (None, None, None) => Target::Latest,
-        (Some(at), None, None) => Target::Time(time::parse(at, now_ms).ok_or_else(|| {
+        (Some(at), None, None) => Target::Time(parse_time(at, now_ms).ok_or_else(|| {
             Failure::bad_args(format!(
                 "invalid --at {at:?}: expected a time such as 2026-01-31T14:02:11Z or \
                  \"2026-01-31 14:02:11\" (UTC), Unix seconds, or a duration such as 15m or 2d \
