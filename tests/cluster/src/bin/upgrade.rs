@@ -29,7 +29,8 @@ struct Arguments {
     #[arg(long, default_value_t = 3, default_value_if("faults", "true", "2"))]
     #[arg(default_value_if("heal", ArgPredicate::IsPresent, "1"))]
     rounds: usize,
-    /// Injects faults while the releases are mixed, in two rounds by default. It needs root and FUSE.
+    /// Injects faults while the releases are mixed, in two rounds by default. It needs root and
+    /// FUSE.
     #[arg(long)]
     faults: bool,
     /// Starts the members with this flag, and makes them heal while the releases are mixed, in one
