@@ -55,7 +55,12 @@ async fn errors_have_etcds_statuses() -> Result<()> {
     let member = Member::under_test(&[]).await;
     for (request, json, status, expected) in [
         ("POST /v3/kv/range", "", 400, r#"{"code":3,"message":"etcdserver: key is not provided"}"#),
-        ("POST /v3/kv/range", r#"{"key":"#, 400, r#"{"code":3,"message":"unexpected EOF"}"#),
+        (
+            "POST /v3/kv/range",
+            r#"{"key":"#,
+            400,
+            r#"{"code":3,"message":"EOF while parsing a value at line 1 column 7"}"#,
+        ),
         (
             "POST /v3/kv/range",
             r#"{"key":"YQ","revision":99}"#,
@@ -89,6 +94,34 @@ async fn errors_have_etcds_statuses() -> Result<()> {
     assert_eq!(response.body, r#"{"code":3,"message":"invalid grpc-timeout: x"}"#);
     let moved = call(&member, "/v3//kv/./range", "{}").await?;
     assert_eq!((moved.status, moved.header("location")), (307, Some("/v3/kv/range")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_request_is_answered_before_its_body_ends() -> Result<()> {
+    let member = Member::under_test(&[]).await;
+    for (json, status) in [(r#"{"key":"YQ","x":["}\"",-1.0e+1]}"#, 200), (r#"{"key":b"#, 400)] {
+        let mut exchange = open(&member, "POST /v3/kv/range", &[], None).await?;
+        for at in 0..json.len() {
+            exchange.send(&json[at..=at]).await?;
+        }
+        assert_eq!(exchange.head().await?.status, status, "{json}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn deep_requests_are_served_up_to_the_limits() -> Result<()> {
+    let member = Member::under_test(&[]).await;
+    let txn = |depth| r#"{"success":[{"request_txn":"#.repeat(depth) + "{}" + &"}]}".repeat(depth);
+    let unknown = |depth| format!(r#"{{"x":{}{}}}"#, "[".repeat(depth), "]".repeat(depth));
+    for (json, status) in
+        [(txn(48), 200), (txn(50), 400), (unknown(9_999), 200), (unknown(10_000), 400)]
+    {
+        let response = call(&member, "/v3/kv/txn", &json).await?;
+        assert_eq!(response.status, status, "{}", response.body);
+        assert!(status == 200 || response.body.contains("exceeded max"), "{}", response.body);
+    }
     Ok(())
 }
 
@@ -293,6 +326,16 @@ fn without_own(value: &mut Value) {
     }
 }
 
+/// Replaces the text of an error about malformed JSON, which each JSON library words differently.
+fn without_json_error(value: &mut Value) {
+    const MARKS: [&str; 4] = [" at line ", "proto:", "invalid character ", "unexpected EOF"];
+    if let Some(Value::String(text)) = value.get_mut("message")
+        && MARKS.iter().any(|mark| text.contains(mark))
+    {
+        *text = "malformed JSON".to_owned();
+    }
+}
+
 /// Sends a request, and returns the parts of the response that must be equal in oxetcd and etcd.
 async fn comparable_response(
     member: &Member,
@@ -301,15 +344,13 @@ async fn comparable_response(
     let (line, json) = request.split_once(" | ").unwrap_or((request, ""));
     let response = ask(member, line, &[], json).await?;
     let mut values = Vec::new();
-    // Go's protobuf library varies this space between builds, to keep users from relying on its
-    // error texts.
-    let response = Response { body: response.body.replace("proto:\u{a0}", "proto: "), ..response };
     for value in serde_json::Deserializer::from_str(&response.body).into_iter::<Value>() {
         let Ok(mut value) = value else {
             values.push(Value::String(response.body.clone()));
             break;
         };
         without_own(&mut value);
+        without_json_error(&mut value);
         // Status names the server's patch release.
         value.as_object_mut().filter(|_| line.ends_with("/status")).map(|it| it.remove("version"));
         values.push(value);

@@ -50,8 +50,6 @@ impl Escapes {
     pub const JSON: Escapes = Escapes { short: true, html: true, replacement: false };
     /// Like zap, etcd's logger.
     pub const LOG: Escapes = Escapes { short: false, html: false, replacement: false };
-    /// Like `protojson`.
-    pub const MESSAGE: Escapes = Escapes { short: true, html: false, replacement: false };
     /// Like `encoding/json` before Go 1.22, which the v2 store imitates.
     pub const V2_STORE: Escapes = Escapes { short: false, html: true, replacement: true };
 }
@@ -196,7 +194,7 @@ mod tests {
         let text = "a\"b\\c\n\r\t\u{1}\u{8}\u{c}\u{7f}é<&>\u{2028}\u{fffd}z";
         for (escapes, expected) in [
             (Escapes::LOG, "\\u0001\\u0008\\u000c\u{7f}é<&>\u{2028}\u{fffd}z"),
-            (Escapes::MESSAGE, "\\u0001\\b\\f\u{7f}é<&>\u{2028}\u{fffd}z"),
+            (Escapes::JSON, "\\u0001\\b\\f\u{7f}é\\u003c\\u0026\\u003e\\u2028\u{fffd}z"),
             (Escapes::V2_STORE, "\\u0001\\u0008\\u000c\u{7f}é\\u003c\\u0026\\u003e\\u2028\\ufffdz"),
         ] {
             let mut out = String::new();

@@ -10,7 +10,7 @@ pub struct Method {
     pub server_streams: bool,
 }
 
-/// A message type, with its fields in declaration order.
+/// A message type, with its fields in the order of their declaration and of their numbers.
 #[derive(Debug)]
 pub struct Message {
     pub fields: &'static [Field],
@@ -24,7 +24,7 @@ pub struct Field {
     /// The name in camel case.
     pub json_name: &'static str,
     pub repeated: bool,
-    /// The oneof that contains the field. Such a field is written even if it has the default value.
+    /// The oneof that contains the field.
     pub oneof: Option<&'static str>,
     pub kind: Kind,
 }
@@ -46,6 +46,18 @@ pub enum Kind {
 #[derive(Debug)]
 pub struct Enum {
     pub values: &'static [(&'static str, i32)],
+}
+
+impl Field {
+    /// Returns whether the field is written even if it has the default value.
+    pub(crate) fn keeps_default(&self) -> bool {
+        self.repeated || self.oneof.is_some()
+    }
+
+    /// Returns whether both fields are in the same oneof.
+    pub(crate) fn excludes(&self, other: &Field) -> bool {
+        self.oneof.is_some() && self.oneof == other.oneof
+    }
 }
 
 impl Kind {

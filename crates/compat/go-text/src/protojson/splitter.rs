@@ -1,85 +1,36 @@
-//! Splits a byte stream into JSON values, like the decoder of Go's `encoding/json`. Whitespace
-//! between values is optional, and syntax errors have that library's texts.
+//! Finds the ends of the JSON values in a byte stream, by counting brackets outside of strings.
 //!
-//! Invariant: each value is valid JSON, except that UTF-8 and surrogates in strings are not
-//! checked.
+//! `serde_json` cannot resume a value when more bytes arrive, and parsing it again for each piece
+//! would take quadratic time.
 
-use crate::quote::quote;
 use bytes::{Buf, Bytes, BytesMut};
+use serde::de::IgnoredAny;
 
-use crate::protojson::Error;
+use super::Error;
 
-/// The maximum nesting of arrays and objects.
+/// The maximum nesting of arrays and objects, as in Go.
 const DEPTH_MAX: usize = 10_000;
 
-/// What the scanner expects next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Value,
-    /// A value, or the end of an empty array.
-    ValueOrEnd,
-    /// The key of an object, or its end when it is empty.
-    KeyOrEnd,
-    Key,
-    /// A separator or closing bracket after a value.
-    After,
-    String,
-    Escape,
-    /// Inside `\u`, with the number of remaining digits.
-    Unicode(u8),
-    Minus,
-    /// After a leading zero.
-    Zero,
-    Digits,
-    Point,
-    Fraction,
-    Exponent,
-    ExponentSign,
-    ExponentDigits,
-    /// Inside `true`, `false` or `null`, with the number of bytes matched so far.
-    Word(&'static str, usize),
-}
+/// How many bytes of an unfinished value may be parsed in all, beyond twice its length.
+const PARSED_BYTES_FREE: usize = 64 << 10;
 
-/// An enclosing array, or the position within an enclosing object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Open {
-    Key,
-    Member,
-    Array,
-}
-
-/// An incremental scanner that takes bytes and returns complete JSON values.
-#[derive(Debug)]
+/// Takes bytes and returns JSON values. A value may be malformed, which its decoder reports. What
+/// follows such a value has no meaning.
+#[derive(Debug, Default)]
 pub struct Splitter {
     buffer: BytesMut,
-    /// The number of bytes of `buffer` that have been scanned.
-    seen: usize,
-    begun: bool,
-    state: State,
-    open: Vec<Open>,
-    failed: Option<Error>,
+    scan: Scan,
 }
 
-/// The effect of one byte on the current value.
-enum Step {
-    More,
-    /// The value ends with this byte.
-    Last,
-    /// The value ended before this byte.
-    Past,
-}
-
-impl Default for Splitter {
-    fn default() -> Splitter {
-        Splitter {
-            buffer: BytesMut::new(),
-            seen: 0,
-            begun: false,
-            state: State::Value,
-            open: Vec::new(),
-            failed: None,
-        }
-    }
+/// What is known of the first value in the buffer.
+#[derive(Debug, Default)]
+struct Scan {
+    /// The position of the next byte to look at.
+    at: usize,
+    depth: usize,
+    is_in_string: bool,
+    /// The bytes that [`Splitter::is_hopeless`] has parsed in all.
+    parsed: usize,
 }
 
 impl Splitter {
@@ -92,208 +43,122 @@ impl Splitter {
         self.buffer.len()
     }
 
-    /// Returns the next value if it is complete. An error is permanent.
+    /// Returns the next value if it is complete or known to be malformed.
     pub fn next_value(&mut self) -> Result<Option<Bytes>, Error> {
-        if let Some(error) = &self.failed {
-            return Err(error.clone());
+        let blanks = self.buffer.iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
+        self.buffer.advance(blanks);
+
+        let length = match self.find_end()? {
+            Some(length) => length,
+            None if !self.buffer.is_empty() && self.is_hopeless() => self.buffer.len(),
+            None => return Ok(None),
+        };
+        self.scan = Scan::default();
+        Ok(Some(self.buffer.split_to(length).freeze()))
+    }
+
+    /// Returns the unfinished value at the end of the stream, once [`Self::next_value`] has none.
+    pub fn finish(&mut self) -> Option<Bytes> {
+        self.scan = Scan::default();
+        Some(self.buffer.split().freeze()).filter(|rest| !rest.is_empty())
+    }
+
+    /// Returns the length of the first value if it has ended. A request is an object or `null`.
+    fn find_end(&mut self) -> Result<Option<usize>, Error> {
+        if self.buffer.starts_with(b"null") {
+            return Ok(Some("null".len()));
         }
-        while self.seen < self.buffer.len() {
-            let byte = self.buffer[self.seen];
-            if !self.begun && is_space(byte) {
-                self.buffer.advance(self.seen + 1);
-                self.seen = 0;
-                continue;
-            }
-            self.begun = true;
-            match self.step(byte) {
-                Ok(Step::More) => self.seen += 1,
-                Ok(Step::Last) => return Ok(Some(self.cut(self.seen + 1))),
-                Ok(Step::Past) => return Ok(Some(self.cut(self.seen))),
-                Err(error) => {
-                    self.failed = Some(error.clone());
-                    return Err(error);
+        let scan = &mut self.scan;
+        while let Some([byte, rest @ ..]) = self.buffer.get(scan.at..) {
+            scan.at += 1;
+            match byte {
+                b'"' => scan.is_in_string = !scan.is_in_string,
+                b'\\' => scan.at += 1,
+                _ if scan.is_in_string => {
+                    scan.at += memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len());
                 }
+                b'{' | b'[' if scan.depth == DEPTH_MAX => {
+                    return Err(Error("exceeded max depth".to_owned()));
+                }
+                b'{' | b'[' => scan.depth += 1,
+                b'}' | b']' if scan.depth <= 1 => return Ok(Some(scan.at)),
+                b'}' | b']' => scan.depth -= 1,
+                _ => {}
             }
         }
         Ok(None)
     }
 
-    /// Returns the last value at the end of the stream.
-    pub fn finish(&mut self) -> Result<Option<Bytes>, Error> {
-        if let Some(value) = self.next_value()? {
-            return Ok(Some(value));
+    /// Returns whether no further bytes can make a request of the unfinished value. A client that
+    /// keeps its stream open would otherwise wait for its error forever. To take linear time, this
+    /// skips some of the checks of a value that arrives in many pieces.
+    fn is_hopeless(&mut self) -> bool {
+        if self.scan.parsed > 2 * self.buffer.len() + PARSED_BYTES_FREE {
+            return false;
         }
-        if !self.begun {
-            return Ok(None);
-        }
-        // Only a number needs the end of the stream to terminate it.
-        if self.open.is_empty() && self.number_may_end() {
-            return Ok(Some(self.cut(self.seen)));
-        }
-        let error = Error("unexpected EOF".to_owned());
-        self.failed = Some(error.clone());
-        Err(error)
-    }
+        self.scan.parsed += self.buffer.len();
 
-    fn cut(&mut self, length: usize) -> Bytes {
-        let value = self.buffer.split_to(length).freeze();
-        self.seen = 0;
-        self.begun = false;
-        self.state = State::Value;
-        self.open.clear();
-        value
-    }
-
-    fn number_may_end(&self) -> bool {
-        use State::{Digits, ExponentDigits, Fraction, Zero};
-        matches!(self.state, Zero | Digits | Fraction | ExponentDigits)
-    }
-
-    fn step(&mut self, byte: u8) -> Result<Step, Error> {
-        match self.state {
-            State::String | State::Escape | State::Unicode(_) => self.in_string(byte),
-            State::Word(word, at) => self.in_word(byte, word, at),
-            State::Minus
-            | State::Zero
-            | State::Digits
-            | State::Point
-            | State::Fraction
-            | State::Exponent
-            | State::ExponentSign
-            | State::ExponentDigits => self.in_number(byte),
-            _ if is_space(byte) => Ok(Step::More),
-            State::ValueOrEnd if byte == b']' => self.close(),
-            State::KeyOrEnd if byte == b'}' => self.close(),
-            State::Value | State::ValueOrEnd => self.begin(byte),
-            State::Key | State::KeyOrEnd if byte == b'"' => self.go(State::String),
-            State::Key | State::KeyOrEnd => {
-                Err(unexpected(byte, "looking for beginning of object key string"))
-            }
-            State::After => self.after(byte),
-        }
-    }
-
-    fn go(&mut self, state: State) -> Result<Step, Error> {
-        self.state = state;
-        Ok(Step::More)
-    }
-
-    fn begin(&mut self, byte: u8) -> Result<Step, Error> {
-        match byte {
-            b'{' => self.open(Open::Key, State::KeyOrEnd),
-            b'[' => self.open(Open::Array, State::ValueOrEnd),
-            b'"' => self.go(State::String),
-            b'-' => self.go(State::Minus),
-            b'0' => self.go(State::Zero),
-            b'1'..=b'9' => self.go(State::Digits),
-            b't' => self.go(State::Word("true", 1)),
-            b'f' => self.go(State::Word("false", 1)),
-            b'n' => self.go(State::Word("null", 1)),
-            _ => Err(unexpected(byte, "looking for beginning of value")),
-        }
-    }
-
-    fn open(&mut self, open: Open, state: State) -> Result<Step, Error> {
-        if self.open.len() == DEPTH_MAX {
-            return Err(Error("exceeded max depth".to_owned()));
-        }
-        self.open.push(open);
-        self.go(state)
-    }
-
-    fn close(&mut self) -> Result<Step, Error> {
-        self.open.pop();
-        self.end()
-    }
-
-    fn end(&mut self) -> Result<Step, Error> {
-        if self.open.is_empty() {
-            return Ok(Step::Last);
-        }
-        self.go(State::After)
-    }
-
-    /// Handles the first byte after a nested value.
-    fn after(&mut self, byte: u8) -> Result<Step, Error> {
-        let Some(open) = self.open.last_mut() else { return Ok(Step::Past) };
-        match (*open, byte) {
-            (Open::Key, b':') => {
-                *open = Open::Member;
-                self.go(State::Value)
-            }
-            (Open::Key, _) => Err(unexpected(byte, "after object key")),
-            (Open::Member, b',') => {
-                *open = Open::Key;
-                self.go(State::Key)
-            }
-            (Open::Member, b'}') | (Open::Array, b']') => self.close(),
-            (Open::Member, _) => Err(unexpected(byte, "after object key:value pair")),
-            (Open::Array, b',') => self.go(State::Value),
-            (Open::Array, _) => Err(unexpected(byte, "after array element")),
-        }
-    }
-
-    fn in_string(&mut self, byte: u8) -> Result<Step, Error> {
-        match (self.state, byte) {
-            (State::String, b'"') => self.end(),
-            (State::String, b'\\') => self.go(State::Escape),
-            (State::String, 0..b' ') => Err(unexpected(byte, "in string literal")),
-            (State::String, _) => Ok(Step::More),
-            (State::Escape, b'u') => self.go(State::Unicode(4)),
-            (State::Escape, b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't')
-            | (State::Unicode(1), b'0'..=b'9' | b'a'..=b'f' | b'A'..=b'F') => {
-                self.go(State::String)
-            }
-            (State::Escape, _) => Err(unexpected(byte, "in string escape code")),
-            (State::Unicode(left), b'0'..=b'9' | b'a'..=b'f' | b'A'..=b'F') => {
-                self.go(State::Unicode(left - 1))
-            }
-            _ => Err(unexpected(byte, "in \\u hexadecimal character escape")),
-        }
-    }
-
-    fn in_number(&mut self, byte: u8) -> Result<Step, Error> {
-        use State::{Digits, Exponent, ExponentDigits, ExponentSign, Fraction, Minus, Point, Zero};
-        match (self.state, byte) {
-            (Minus, b'0') => self.go(Zero),
-            (Minus, b'1'..=b'9') => self.go(Digits),
-            (Minus, _) => Err(unexpected(byte, "in numeric literal")),
-            (Digits | Fraction | ExponentDigits, b'0'..=b'9') => Ok(Step::More),
-            (Zero | Digits, b'.') => self.go(Point),
-            (Zero | Digits | Fraction, b'e' | b'E') => self.go(Exponent),
-            (Point, b'0'..=b'9') => self.go(Fraction),
-            (Point, _) => Err(unexpected(byte, "after decimal point in numeric literal")),
-            (Exponent, b'+' | b'-') => self.go(ExponentSign),
-            (Exponent | ExponentSign, b'0'..=b'9') => self.go(ExponentDigits),
-            (Exponent | ExponentSign, _) => Err(unexpected(byte, "in exponent of numeric literal")),
-            _ if is_space(byte) && !self.open.is_empty() => self.go(State::After),
-            _ => self.after(byte),
-        }
-    }
-
-    fn in_word(&mut self, byte: u8, word: &'static str, at: usize) -> Result<Step, Error> {
-        let expected = word.as_bytes()[at];
-        if byte != expected {
-            let expected = quoted(expected);
-            return Err(unexpected(byte, &format!("in literal {word} (expecting {expected})")));
-        }
-        if at + 1 == word.len() { self.end() } else { self.go(State::Word(word, at + 1)) }
+        let is_unfinished =
+            |json: &[u8]| serde_json::from_slice::<IgnoredAny>(json).is_err_and(|it| it.is_eof());
+        // `serde_json` calls a number such as `1e` invalid even at the end of its input.
+        !is_unfinished(&self.buffer) && !is_unfinished(&[&self.buffer[..], b"0"].concat())
     }
 }
 
-fn is_space(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn unexpected(byte: u8, place: &str) -> Error {
-    Error(format!("invalid character {} {place}", quoted(byte)))
-}
+    /// Returns the values of a stream that arrives a byte at a time and stays open.
+    fn split(text: &str) -> Result<Vec<Bytes>, Error> {
+        let mut splitter = Splitter::default();
+        let mut values = Vec::new();
+        for byte in text.as_bytes() {
+            splitter.push(&[*byte]);
+            values.extend(splitter.next_value()?);
+        }
+        Ok(values)
+    }
 
-/// Quotes a byte as Go does in its errors.
-fn quoted(byte: u8) -> String {
-    match byte {
-        b'\'' => "'\\''".to_owned(),
-        b'"' => "'\"'".to_owned(),
-        _ => quote(char::from(byte).to_string()).replace('"', "'"),
+    #[test]
+    fn a_value_is_returned_with_its_last_byte() {
+        let values = [r#"{"a":[true,-0.5e+3, {}]}"#, "null", "{}", r#"{"}\"":"\u00e9é\\"}"#];
+        for separator in ["", " \r\n\t"] {
+            assert_eq!(split(&values.join(separator)).unwrap(), values);
+        }
+    }
+
+    #[test]
+    fn a_malformed_value_is_returned_with_its_first_wrong_byte() {
+        for text in ["{b", r#"{"a":1 2"#, "{\"a\n", r#"{"a":[}"#, r#"{"a":e"#, "}", "1", "\"\""] {
+            assert_eq!(split(text).unwrap(), [text]);
+        }
+    }
+
+    #[test]
+    fn only_an_unfinished_value_is_left_at_the_end() {
+        for (text, left) in [("{} \n", None), ("{} {\"a\":", Some("{\"a\":"))] {
+            let mut splitter = Splitter::default();
+            splitter.push(text.as_bytes());
+            while splitter.next_value().unwrap().is_some() {}
+            assert_eq!(splitter.finish(), left.map(Bytes::from));
+        }
+    }
+
+    #[test]
+    fn the_nesting_is_limited() {
+        assert_eq!(split(&"[".repeat(DEPTH_MAX)), Ok(vec![]));
+        assert_eq!(split(&"[".repeat(DEPTH_MAX + 1)), Err(Error("exceeded max depth".into())));
+    }
+
+    #[test]
+    fn a_value_in_many_pieces_is_parsed_only_a_few_times() {
+        let text = format!("{{\"a\":[{}", "{},".repeat(100_000));
+        let mut splitter = Splitter::default();
+        for byte in text.as_bytes() {
+            splitter.push(&[*byte]);
+            assert_eq!(splitter.next_value(), Ok(None));
+        }
+        assert!(splitter.scan.parsed <= 3 * text.len() + PARSED_BYTES_FREE);
     }
 }

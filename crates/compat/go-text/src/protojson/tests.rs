@@ -1,4 +1,4 @@
-//! Tests of round trips, of arbitrary input, and of error texts taken from etcd 3.7.1.
+//! Tests of round trips, of both dialects, and of malformed and arbitrary input.
 
 use api::etcdserverpb::{
     Compare, MemberAddRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
@@ -6,6 +6,7 @@ use api::etcdserverpb::{
 };
 use proptest::prelude::*;
 use prost::Message as _;
+use serde::de::IgnoredAny;
 
 use super::*;
 
@@ -19,6 +20,7 @@ fn output(path: &str) -> &'static Message {
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
+const MEMBER_ADD: &str = "/etcdserverpb.Cluster/MemberAdd";
 
 fn range(json: &str) -> Result<RangeRequest, String> {
     let bytes = decode(input(RANGE), json.as_bytes()).map_err(|error| error.to_string())?;
@@ -50,34 +52,106 @@ fn requests_are_read_under_either_name() {
 }
 
 #[test]
-fn errors_have_the_line_and_column() {
-    for (json, text) in [
-        (r#"{"key":"***"}"#, r#"(line 1:8): invalid value for bytes field key: "***""#),
-        (r#"{"key":"YQ","limit":"x"}"#, r#"(line 1:21): invalid value for int64 field limit: "x""#),
-        ("{\n \"limit\": 1.5}", "(line 2:11): invalid value for int64 field limit: 1.5"),
-        (r#"{"range_end":1}"#, "(line 1:14): invalid value for bytes field rangeEnd: 1"),
+fn integers_are_exact_in_every_form() {
+    for (number, expected) in [
+        ("9007199254740993.0", Some(9_007_199_254_740_993)),
+        ("-9.223372036854775808e18", Some(i64::MIN)),
+        ("0.001E+3", Some(1)),
+        ("100e-2", Some(1)),
+        ("-0.0e999", Some(0)),
+        ("9223372036854775808", None),
+        ("1.0000000000000000001", None),
+        ("1e400", None),
+        ("10e9223372036854775807", None),
+        ("01", None),
+        ("+1", None),
+        ("1.", None),
+        ("1e", None),
+    ] {
+        for json in [format!(r#"{{"limit":{number}}}"#), format!(r#"{{"limit":"{number}"}}"#)] {
+            assert_eq!(range(&json).ok().map(|request| request.limit), expected, "{json}");
+        }
+    }
+}
+
+#[test]
+fn an_unknown_field_may_have_any_valid_value() {
+    let deep = "[".repeat(9_999) + &"]".repeat(9_999);
+    for value in ["1e400", r#"["\"","\ud83d\ude00","\\ud800"]"#, r#"{"a":1,"a":2}"#, &deep] {
+        assert_eq!(range(&format!(r#"{{"x":{value},"x":0}}"#)), Ok(RangeRequest::default()));
+    }
+}
+
+#[test]
+fn an_error_names_its_cause_and_its_place() {
+    for (path, json, cause) in [
+        (RANGE, &br#"{"key":"#[..], "EOF while parsing a value"),
+        (RANGE, br#"{"key":x}"#, "expected value"),
+        (RANGE, b"{bad", "key must be a string"),
+        (RANGE, br#"{"key":"",}"#, "trailing comma"),
+        (RANGE, b"{} 1", "trailing characters"),
+        (RANGE, br#"{"key":"***"}"#, r#"invalid value for bytes field key: "***""#),
+        (RANGE, br#"{"key":"\ud800"}"#, r#"invalid value for bytes field key: "\ud800""#),
+        (RANGE, br#"{"key":[256]}"#, "invalid value for bytes field key: [256]"),
+        (RANGE, br#"{"key":["1"]}"#, r#"invalid value for bytes field key: ["1"]"#),
+        (RANGE, br#"{"range_end":1}"#, "invalid value for bytes field rangeEnd: 1"),
+        (RANGE, br#"{"limit":""}"#, r#"invalid value for int64 field limit: """#),
+        (RANGE, br#"{"keys_only":"true"}"#, r#"invalid value for bool field keysOnly: "true""#),
+        (RANGE, br#"{"x":[{"\"":"\udc00"}]}"#, "a string has half a surrogate pair"),
+        (RANGE, b"{\"x\":\"\xff\"}", "invalid unicode code point"),
+        (RANGE, b"{\"\xff\":1}", "invalid unicode code point"),
+        (RANGE, b"[]", "invalid type: array, expected an object"),
+        (TXN, br#"{"compare":{}}"#, "invalid type: object, expected an array for field compare"),
+        (TXN, br#"{"compare":[""]}"#, "invalid type: string, expected an object for field compare"),
+        (MEMBER_ADD, br#"{"peerURLs":[null]}"#, "invalid value for string field peerURLs: null"),
+    ] {
+        for decode in [decode, decode_leniently] {
+            let error = decode(input(path), json).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{cause} at line 1 column ")), "{error}");
+        }
+    }
+}
+
+#[test]
+fn an_error_repeats_only_the_beginning_of_a_long_value() {
+    let error = range(&format!(r#"{{"key":"{}"}}"#, "é".repeat(10_000))).unwrap_err();
+    assert!(error.contains("éé") && error.len() < 300, "{error}");
+}
+
+#[test]
+fn each_lenient_form_has_the_meaning_that_etcd_3_5_gives_it() {
+    for (path, given, meant, refusal) in [
+        (RANGE, r#"{"key":"YQ==","x":[{}],"key":"Yg=="}"#, r#"{"key":"Yg=="}"#, "duplicate field"),
+        (RANGE, r#"{"key":"YQ==","key":null}"#, "{}", "duplicate field key"),
         (
-            r#"{"keys_only":"true"}"#,
-            r#"(line 1:14): invalid value for bool field keysOnly: "true""#,
+            RANGE,
+            r#"{"rangeEnd":"YQ==","range_end":"Yg=="}"#,
+            r#"{"range_end":"YQ=="}"#,
+            "duplicate field range_end",
         ),
-        (r#"{"key":"","key":""}"#, r#"(line 1:11): duplicate field "key""#),
-        (r#"{"key":[]}"#, "(line 1:8): invalid value for bytes field key: ["),
-        (r#"{"key":"\ud800"}"#, "unexpected EOF"),
-        ("null", "syntax error (line 1:1): unexpected token null"),
-        ("[]", "syntax error (line 1:1): unexpected token ["),
+        (RANGE, r#"{"key":[97,255],"range_end":[]}"#, r#"{"key":"Yf8="}"#, "bytes field key"),
+        (RANGE, r#"{"limit":" 1 ","revision":"null"}"#, r#"{"limit":"1"}"#, "int64 field limit"),
+        (RANGE, "null", "{}", "null, expected an object"),
+        (TXN, r#"{"compare":[null]}"#, r#"{"compare":[{}]}"#, "null, expected an object"),
         (
-            r#"{"limit":"9223372036854775808"}"#,
-            r#"(line 1:10): invalid value for int64 field limit: "9223372036854775808""#,
+            TXN,
+            r#"{"compare":[{"mod_revision":0,"version":7,"lease":null}]}"#,
+            r#"{"compare":[{"mod_revision":"0"}]}"#,
+            "field version is in a oneof that is already set",
+        ),
+        (
+            TXN,
+            r#"{"success":[{"request_put":{},"request_range":{"key":"YQ=="}}]}"#,
+            r#"{"success":[{"request_put":{}}]}"#,
+            "field request_range is in a oneof that is already set",
         ),
     ] {
-        assert_eq!(range(json), Err(format!("proto: {text}")), "{json}");
+        let schema = input(path);
+        let error = decode(schema, given.as_bytes()).unwrap_err().to_string();
+        assert!(error.contains(refusal), "{given}: {error}");
+        let message = decode_leniently(schema, given.as_bytes()).unwrap();
+        assert_eq!(encode(schema, &message).unwrap(), meant, "{given}");
     }
-    let twice = br#"{"compare":[{"version":1,"value":"YQ"}]}"#;
-    assert_eq!(
-        decode(input(TXN), twice).unwrap_err().to_string(),
-        "proto: (line 1:26): error parsing \"value\", oneof etcdserverpb.Compare.target_union is \
-         already set"
-    );
 }
 
 #[test]
@@ -109,27 +183,36 @@ fn transactions_nest_and_oneofs_keep_their_defaults() {
     assert_eq!(json, text);
 }
 
+/// prost writes fields in the order of their numbers, and etcd's JSON has them as declared.
 #[test]
-fn of_several_values_the_last_counts() {
-    // A watch request that creates, asks for progress and creates; found by fuzzing.
-    let bytes = [0x0a, 0, 0x1a, 0, 0x0a, 0];
-    let watch = input("/etcdserverpb.Watch/Watch");
-    let json = encode(watch, &bytes).unwrap();
-    assert_eq!(json, r#"{"create_request":{}}"#);
-    assert_eq!(crate::protojson::text(watch, &bytes).unwrap(), "create_request:{}");
-    assert_eq!(decode(watch, json.as_bytes()).unwrap(), [0x0a, 0]);
-    let limits = RangeRequest { limit: 1, ..Default::default() }.encode_to_vec();
-    let twice = [limits, RangeRequest { limit: 2, ..Default::default() }.encode_to_vec()].concat();
-    assert_eq!(encode(input(RANGE), &twice).unwrap(), r#"{"limit":"2"}"#);
-    assert_eq!(crate::protojson::text(input(RANGE), &twice).unwrap(), "limit:2");
+fn fields_are_declared_in_the_order_of_their_numbers() {
+    let mut messages: Vec<_> = METHODS.iter().flat_map(|it| [it.input, it.output]).collect();
+    let mut checked = 0;
+    while let Some(&message) = messages.get(checked) {
+        let numbers: Vec<_> = message.fields.iter().map(|it| (it.number, it.name)).collect();
+        assert!(numbers.is_sorted(), "{numbers:?}");
+        for field in message.fields {
+            if let Kind::Message(inner) = field.kind
+                && !messages.iter().any(|known| std::ptr::eq(*known, inner))
+            {
+                messages.push(inner);
+            }
+        }
+        checked += 1;
+    }
 }
 
 #[test]
-fn a_message_too_deep_is_refused() {
-    let open = r#"{"success":[{"request_txn":"#;
-    let json = open.repeat(200) + "{}" + &"}]}".repeat(200);
-    let refused = decode(input(TXN), json.as_bytes()).unwrap_err();
-    assert_eq!(refused.to_string(), "exceeded max recursion depth");
+fn messages_nest_as_deeply_as_prost_allows() {
+    let nested = |depth| {
+        let json = r#"{"success":[{"request_txn":"#.repeat(depth) + "{}" + &"}]}".repeat(depth);
+        decode(input(TXN), json.as_bytes())
+    };
+    TxnRequest::decode(&nested(49).unwrap()[..]).unwrap();
+    for depth in [50, 100_000] {
+        let refused = nested(depth).unwrap_err().to_string();
+        assert!(refused.starts_with("exceeded max recursion depth"), "{refused}");
+    }
 }
 
 #[test]
@@ -140,13 +223,14 @@ fn default_values_are_omitted() {
         encode(output(RANGE), &response.encode_to_vec()).unwrap(),
         r#"{"header":{"cluster_id":"18446744073709551615","revision":"2"}}"#
     );
-    let response =
-        WatchResponse {
-            canceled: true, cancel_reason: "a\"\n\u{1}é".into(), ..Default::default()
-        };
+    let response = WatchResponse {
+        canceled: true,
+        cancel_reason: "a\"\n\u{1}\u{8}\u{7f}<é".into(),
+        ..Default::default()
+    };
     assert_eq!(
         encode(output("/etcdserverpb.Watch/Watch"), &response.encode_to_vec()).unwrap(),
-        "{\"canceled\":true,\"cancel_reason\":\"a\\\"\\n\\u0001é\"}"
+        "{\"canceled\":true,\"cancel_reason\":\"a\\\"\\n\\u0001\\b\u{7f}<é\"}"
     );
     let response = StatusResponse { errors: vec!["".into(), "b".into()], ..Default::default() };
     assert_eq!(
@@ -157,64 +241,11 @@ fn default_values_are_omitted() {
 
 #[test]
 fn lists_of_strings_keep_empty_ones() {
-    let path = "/etcdserverpb.Cluster/MemberAdd";
     // etcd's field names do not follow the protobuf style guide.
     let json = br#"{"peerURLs":["","http://a"],"isLearner":true,"is_learner":false}"#;
-    let request = MemberAddRequest::decode(&decode(input(path), json).unwrap()[..]).unwrap();
+    let request = MemberAddRequest::decode(&decode(input(MEMBER_ADD), json).unwrap()[..]).unwrap();
     assert_eq!(request.peer_urls, ["", "http://a"]);
     assert!(request.is_learner);
-}
-
-fn split(text: &str) -> Result<Vec<String>, String> {
-    let mut splitter = Splitter::default();
-    let mut values = Vec::new();
-    let shown = |value: bytes::Bytes| String::from_utf8(value.to_vec()).unwrap();
-    for byte in text.as_bytes() {
-        splitter.push(&[*byte]);
-        while let Some(value) = splitter.next_value().map_err(|error| error.to_string())? {
-            values.push(shown(value));
-        }
-    }
-    values.extend(splitter.finish().map_err(|error| error.to_string())?.map(shown));
-    Ok(values)
-}
-
-#[test]
-fn a_stream_is_split_into_values() {
-    let found = split(" {\"a\":[1,-0.5e+3, {}]}\n{}[]1 2\"\\u00e9\"true null ").unwrap();
-    assert_eq!(
-        found,
-        ["{\"a\":[1,-0.5e+3, {}]}", "{}", "[]", "1", "2", "\"\\u00e9\"", "true", "null"]
-    );
-    assert_eq!(split("  \n"), Ok(vec![]));
-    assert_eq!(split("12"), Ok(vec!["12".to_owned()]));
-}
-
-#[test]
-fn syntax_errors_match_go() {
-    for (text, error) in [
-        ("{\"key\":", "unexpected EOF"),
-        ("{\"key\":x}", "invalid character 'x' looking for beginning of value"),
-        ("{bad", "invalid character 'b' looking for beginning of object key string"),
-        ("{\"a\",", "invalid character ',' after object key"),
-        ("{\"a\":1 2", "invalid character '2' after object key:value pair"),
-        ("[1 2", "invalid character '2' after array element"),
-        ("[1,]", "invalid character ']' looking for beginning of value"),
-        ("{\"a\":1,}", "invalid character '}' looking for beginning of object key string"),
-        ("\"\n", "invalid character '\\n' in string literal"),
-        ("\"\\x", "invalid character 'x' in string escape code"),
-        ("\"\\u00g", "invalid character 'g' in \\u hexadecimal character escape"),
-        ("-x", "invalid character 'x' in numeric literal"),
-        ("1.x", "invalid character 'x' after decimal point in numeric literal"),
-        ("1ex", "invalid character 'x' in exponent of numeric literal"),
-        ("trux", "invalid character 'x' in literal true (expecting 'e')"),
-        ("'", "invalid character '\\'' looking for beginning of value"),
-        ("\u{7f}", "invalid character '\\x7f' looking for beginning of value"),
-        ("é", "invalid character 'Ã' looking for beginning of value"),
-    ] {
-        assert_eq!(split(text), Err(error.to_owned()), "{text}");
-    }
-    assert_eq!(split(&"[".repeat(10_001)), Err("exceeded max depth".to_owned()));
 }
 
 proptest! {
@@ -247,28 +278,23 @@ proptest! {
         prop_assert_eq!(range(&json), Ok(request));
     }
 
-    /// JSON-like input is split in the same way as by `serde_json`.
+    /// Whatever its pieces are, a stream's first value ends where `serde_json` ends it, and is
+    /// valid only if that library accepts it.
     #[test]
-    fn splitting_agrees_with_serde_json(text in "[{\\[\"][\\[\\]{}:,\"a1.e+\\- \\\\ntrul]{0,12}") {
-        // The input starts with a bracket or quote, because only `serde_json` checks what follows a
-        // top-level number or literal.
+    fn splitting_agrees_with_serde_json(
+        text in "[{\\[][\\[\\]{}:,\"a1.e+\\- \\\\ntrul]{0,12}",
+        size in 1..14_usize,
+    ) {
         let mut splitter = Splitter::default();
-        splitter.push(text.as_bytes());
-        let first = splitter.next_value().and_then(|value| match value {
-            Some(value) => Ok(Some(value)),
-            None => splitter.finish(),
+        let first = text.as_bytes().chunks(size).find_map(|piece| {
+            splitter.push(piece);
+            splitter.next_value().unwrap()
         });
-        let mut reader = serde_json::Deserializer::from_str(&text)
-            .into_iter::<serde::de::IgnoredAny>();
-        let second = reader.next();
-        let end = reader.byte_offset();
-        match (first, second) {
-            (Ok(None), None) => {}
-            (Ok(Some(value)), Some(Ok(_))) => {
-                prop_assert_eq!(&value[..], text.as_bytes()[..end].trim_ascii_start());
-            }
-            (Err(_), Some(Err(_))) => {}
-            (ours, theirs) => prop_assert!(false, "{:?} against {:?}", ours, theirs),
+        let first = first.or_else(|| splitter.finish()).unwrap();
+        let mut values = serde_json::Deserializer::from_str(&text).into_iter::<IgnoredAny>();
+        match values.next().unwrap() {
+            Ok(_) => prop_assert_eq!(&first[..], &text.as_bytes()[..values.byte_offset()]),
+            Err(_) => prop_assert!(serde_json::from_slice::<IgnoredAny>(&first).is_err()),
         }
     }
 }

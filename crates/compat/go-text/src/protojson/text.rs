@@ -1,58 +1,40 @@
 //! Formats an encoded message in protobuf's text format, on one line, for the log.
 
-use crate::protojson::{
-    Error, Field, Kind, Message,
-    encode::{DEPTH_MAX, Raw, enter, is_default},
-};
+use super::{DEPTH_MAX, Kind, Message, encode::Head};
 
-/// Writes an encoded `message` as text: `name:value name:{name:value}`.
-pub fn text(schema: &Message, message: &[u8]) -> Result<String, Error> {
+/// Writes an encoded `message` as text: `name:value name:{name:value}`. Returns `None` if it is
+/// malformed or has packed numbers.
+pub fn text(schema: &Message, message: &[u8]) -> Option<String> {
     let mut out = String::with_capacity(message.len() * 2);
     write_message(schema, message, &mut out, DEPTH_MAX)?;
-    Ok(out)
+    Some(out)
 }
 
-fn write_message(
-    schema: &Message,
-    bytes: &[u8],
-    out: &mut String,
-    depth: u32,
-) -> Result<(), Error> {
-    let (values, depth) = enter(schema, bytes, depth)?;
-    let mut first = true;
-    for (index, value) in values {
-        let field = &schema.fields[index];
-        if !field.repeated && field.oneof.is_none() && is_default(field.kind, value) {
-            continue;
-        }
-        if !std::mem::take(&mut first) {
-            out.push(' ');
-        }
-        out.push_str(field.name);
-        out.push(':');
-        write_value(field, value, out, depth)?;
-    }
-    Ok(())
-}
+fn write_message(schema: &Message, mut bytes: &[u8], out: &mut String, depth: u32) -> Option<()> {
+    let depth = depth.checked_sub(1)?;
+    let mut separator = "";
+    while !bytes.is_empty() {
+        let Head { field, number, length } = Head::read(schema, &mut bytes)?;
+        let content = bytes.split_off(..length)?;
+        let Some(field) = field else { continue };
+        out.extend([separator, field.name, ":"]);
+        separator = " ";
 
-fn write_value(field: &Field, value: Raw<'_>, out: &mut String, depth: u32) -> Result<(), Error> {
-    match (field.kind, value) {
-        (Kind::Message(schema), Raw::Bytes(bytes)) => {
-            out.push('{');
-            write_message(schema, bytes, out, depth)?;
-            out.push('}');
+        match field.kind {
+            Kind::Message(schema) => {
+                out.push('{');
+                write_message(schema, content, out, depth)?;
+                out.push('}');
+            }
+            Kind::String | Kind::Bytes => quote(content, out),
+            Kind::Bool => out.push_str(if number == 0 { "false" } else { "true" }),
+            Kind::Enum(names) if let Some(name) = names.name(number as i32) => out.push_str(name),
+            Kind::Enum(_) | Kind::Int32 => out.push_str(&(number as i32).to_string()),
+            Kind::Int64 => out.push_str(&(number as i64).to_string()),
+            Kind::Uint32 | Kind::Uint64 => out.push_str(&number.to_string()),
         }
-        (_, Raw::Bytes(bytes)) => quote(bytes, out),
-        (Kind::Bool, Raw::Number(n)) => out.push_str(if n == 0 { "false" } else { "true" }),
-        (Kind::Int32, Raw::Number(n)) => out.push_str(&(n as i32).to_string()),
-        (Kind::Int64, Raw::Number(n)) => out.push_str(&(n as i64).to_string()),
-        (Kind::Enum(names), Raw::Number(n)) => match names.name(n as i32) {
-            Some(name) => out.push_str(name),
-            None => out.push_str(&(n as i32).to_string()),
-        },
-        (_, Raw::Number(n)) => out.push_str(&n.to_string()),
     }
-    Ok(())
+    Some(())
 }
 
 /// Appends a quoted string. Bytes that are not valid UTF-8 are written as `\xNN`.
@@ -96,7 +78,7 @@ mod tests {
             r#"key:"a\"\xff\n" range_end:"é" limit:3 sort_order:DESCEND serializable:true"#;
         assert_eq!(text(range, &wire.concat()).unwrap(), expected);
         assert_eq!(text(range, &[]).unwrap(), "");
-        assert!(text(range, &[0x0a, 9]).is_err());
+        assert!(text(range, &[0x0a, 9]).is_none());
         let txn = crate::protojson::method("/etcdserverpb.KV/Txn").unwrap().input;
         // success: request_range { key: "b" }, request_delete_range {}.
         let wire = [&[0x12, 5, 0x0a, 3, 0x0a, 1][..], b"b", &[0x12, 2, 0x1a, 0]].concat();

@@ -3,9 +3,10 @@
 
 use api::release::Capability;
 use apply::{Shared, old_release};
-use go_text::protojson::{self, Message, write_string};
+use go_text::protojson::{self, Message};
 use http::{HeaderValue, Response, StatusCode, header};
 use http_stack::reply::reply;
+use serde_json::Value;
 use tonic::{Code, Status, body::Body};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,7 +27,7 @@ impl Dialect {
     }
 
     /// Converts a JSON request to an encoded message.
-    pub(super) fn decode(self, schema: &Message, json: &[u8]) -> Result<Vec<u8>, Status> {
+    pub(super) fn decode(self, schema: &'static Message, json: &[u8]) -> Result<Vec<u8>, Status> {
         let message = match self {
             Dialect::Old => protojson::decode_leniently(schema, json),
             Dialect::Current => protojson::decode(schema, json),
@@ -38,9 +39,7 @@ impl Dialect {
     pub(super) fn failure(self, status: &Status) -> Response<Body> {
         let mut json = String::from("{");
         if self == Dialect::Old && !status.message().is_empty() {
-            json.push_str("\"error\":");
-            write_string(status.message(), &mut json);
-            json.push(',');
+            json += &format!("\"error\":{},", Value::from(status.message()));
         }
         write_status(status, &mut json);
         json.push('}');
@@ -103,8 +102,7 @@ impl Dialect {
 fn write_status(status: &Status, json: &mut String) {
     *json += &format!("\"code\":{}", status.code() as i32);
     if !status.message().is_empty() {
-        json.push_str(",\"message\":");
-        write_string(status.message(), json);
+        *json += &format!(",\"message\":{}", Value::from(status.message()));
     }
 }
 

@@ -86,7 +86,7 @@ impl Values {
             }
 
             match self.body.frame().await {
-                None => return self.splitter.finish().map_err(broken),
+                None => return Ok(self.splitter.finish()),
                 Some(Err(error)) => {
                     self.is_broken = true;
                     return Err(Status::invalid_argument(error.to_string()));
