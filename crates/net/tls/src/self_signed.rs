@@ -5,8 +5,7 @@
 //! strict verifiers. A pair that etcd generated is reused too.
 
 use std::{
-    io::Write as _,
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -17,6 +16,7 @@ use rcgen::{
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
 };
 use rustls::pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
+use vfs::{Fs as _, OpenMode, Replacement, os::OsFs};
 
 use crate::{
     error::Error,
@@ -83,14 +83,15 @@ impl Files {
     /// replaces both.
     fn replace(&self, hosts: &[String], years: u64) -> Result<(), Error> {
         let (cert, key) = generate(hosts, years).map_err(|error| Error::File(error.to_string()))?;
-        let both = [(&self.key, key, 0o600), (&self.cert, cert, 0o666)];
-        for (path, pem, mode) in &both {
-            let new = path.with_extension("new");
-            write(&new, pem.as_bytes(), *mode).map_err(|error| Error::reading(&new, &error))?;
-        }
-        for (path, ..) in both {
-            std::fs::rename(path.with_extension("new"), path)
-                .and_then(|()| std::fs::File::open(path.with_file_name("."))?.sync_all())
+        let write = |path: &Path, mode, pem: &str| {
+            Replacement::write(&OsFs, path.with_extension("new"), mode, pem.as_bytes())
+                .map_err(|error| Error::reading(path, &error))
+        };
+        let key = write(&self.key, OpenMode::CreateNew, &key)?;
+        let cert = write(&self.cert, OpenMode::CreateReadable, &cert)?;
+        for (new, path) in [(key, &self.key), (cert, &self.cert)] {
+            new.rename(path)
+                .and_then(|()| OsFs.sync_dir(&path.with_file_name(".")))
                 .map_err(|error| Error::reading(path, &error))?;
         }
         tracing::info!(path = %self.cert.display(), "created cert file");
@@ -135,11 +136,4 @@ fn generate(hosts: &[String], years: u64) -> Result<(String, String), rcgen::Err
     );
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
-}
-
-fn write(path: &Path, bytes: &[u8], mode: u32) -> std::io::Result<()> {
-    let mut options = std::fs::OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(mode).open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
 }

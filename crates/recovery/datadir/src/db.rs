@@ -4,9 +4,7 @@
 //! without it for an empty volume.
 
 use std::{
-    fs,
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -19,11 +17,11 @@ use backend::{
     schema::read_consistent,
     snapshot::DbSnapshot,
 };
-use vfs::{Fs, os::OsFs};
+use vfs::{Fs, OpenMode, Replacement, os::OsFs};
 
 use crate::{
     aside::set_aside,
-    place::{At, DataDir, rename},
+    place::{At, DataDir, rename, sync},
 };
 
 /// Makes the backend `db`, or else an empty one, unless a database for etcd is there.
@@ -40,16 +38,13 @@ pub(crate) fn fill_db(snap: &Path) -> Result<()> {
 /// Gives a directory an empty database, so that both programs load the snapshot that a repair has
 /// put there. Without the file, etcd 3.5 would delete that snapshot.
 pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
-    let empty = MemBackend::new();
-    let path = snap.join("tmp-empty-db");
-    // If a leftover cannot be removed, creating the file reports it.
-    let _ = fs::remove_file(&path);
-    let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
-    let mut file = file.at("create", &path)?;
-    DbSnapshot::plan(&*empty.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
-    file.sync_all().at("sync", &path)?;
-    drop(file);
-    rename(&path, &snap.join(DB_NAME))
+    let mut content = Vec::new();
+    DbSnapshot::plan(&*MemBackend::new().read()?)?.write(&mut |chunk| content.write_all(&chunk))?;
+    let path = snap.join(DB_NAME);
+    Replacement::write(&OsFs, snap.join("tmp-empty-db"), OpenMode::CreateNew, &content)
+        .and_then(|new| new.rename(&path))
+        .at("write", &path)?;
+    sync(snap)
 }
 
 impl DataDir {

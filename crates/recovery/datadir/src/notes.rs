@@ -3,7 +3,7 @@
 
 use std::{
     fs,
-    io::{ErrorKind, Read, Write},
+    io::{ErrorKind, Read},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
@@ -16,21 +16,16 @@ use repair::{
     rules::{fence::Fence, plan::Order},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use vfs::{
-    Fs,
-    os::{OsFs, under_claim},
-};
+use vfs::{Fs, OpenMode, Replacement, os::OsFs};
 
-use crate::place::{At, DataDir, rename, sync, with_suffix};
-
-const READABLE: u32 = 0o644;
+use crate::place::{At, DataDir, sync, with_suffix};
 
 /// A value that is stored as a JSON file in the data dir.
 pub trait Note: Serialize + DeserializeOwned {
     /// The path, relative to the data dir.
     const PATH: &str;
-    /// The permissions of the file.
-    const MODE: u32 = READABLE;
+    /// Decides who may read the file.
+    const MODE: OpenMode = OpenMode::CreateReadable;
 }
 
 /// The last membership that included this member. It is used when the backend is locked or corrupt.
@@ -97,7 +92,7 @@ impl DataDir {
     pub fn write<N: Note>(&self, note: &N) -> Result<()> {
         let path = self.path_of::<N>();
         let _parent = self.act_in_parent_of(&path)?;
-        write_json_with_mode(&path, note, N::MODE)
+        write_note(&path, note)
     }
 
     /// Removes a note durably, if it exists.
@@ -127,28 +122,15 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     serde_json::from_slice(&json).with_context(|| format!("read {}", path.display()))
 }
 
-/// Replaces a JSON file durably and atomically. Each call has its own temporary file, because
-/// several threads and `etcdutl` may write the same note at once.
-pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
-    write_json_with_mode(path, value, READABLE)
-}
-
-fn write_json_with_mode(path: &Path, value: &impl Serialize, mode: u32) -> Result<()> {
+/// Replaces a note durably and atomically. Each call has its own temporary file, because several
+/// threads and `etcdutl` may write the same note at once.
+pub(crate) fn write_note<N: Note>(path: &Path, note: &N) -> Result<()> {
     static WRITES: AtomicU64 = AtomicU64::new(0);
     let suffix = format!("{}-{}.tmp", std::process::id(), WRITES.fetch_add(1, Ordering::Relaxed));
-    let temporary = with_suffix(path, &suffix);
-    let json = serde_json::to_vec(value)?;
-    // If a leftover cannot be removed, creating the file reports it.
-    let _ = OsFs.remove(&temporary);
-    let create = || fs::File::options().write(true).create_new(true).mode(mode).open(&temporary);
-    let file = under_claim(&[&temporary], create);
-    let written = file.and_then(|mut file| file.write_all(&json).and_then(|()| file.sync_all()));
-    let replaced = written.at("write", &temporary).and_then(|()| rename(&temporary, path));
-    if replaced.is_err() {
-        // The earlier failure matters more than one during cleanup.
-        let _ = OsFs.remove(&temporary);
-    }
-    replaced
+    Replacement::write(&OsFs, with_suffix(path, &suffix), N::MODE, &serde_json::to_vec(note)?)
+        .and_then(|new| new.rename(path))
+        .at("write", path)?;
+    path.parent().map_or(Ok(()), sync)
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use vfs::os::{OsFs, renames_open_files};
 
 use crate::{
     examine::{drop_corrupt_pages, examine, open_checked},
-    notes::{Note, Roster, write_json},
+    notes::{Note, Roster, write_note},
     place::{At, Held},
     preflight::Repair,
     record::inode,
@@ -72,7 +72,7 @@ impl Recovered {
         let mut entries = fs::read_dir(dir.root()).into_iter().flatten().flatten();
         let moved = entries.find(|entry| inode(&entry.path()) == old);
         if let Some((moved, name)) = moved.zip(Path::new(Fence::PATH).file_name()) {
-            let _ = write_json(&moved.path().join(name), &Fence::of(&self.report));
+            let _ = write_note(&moved.path().join(name), &Fence::of(&self.report));
         }
         Ok((self.report, aside))
     }

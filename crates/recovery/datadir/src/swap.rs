@@ -21,7 +21,7 @@ use wal::Wal;
 use crate::{
     aside::next_suffix,
     db::{fill_db, write_empty_database},
-    notes::{Note, write_json},
+    notes::{Note, write_note},
     place::{At, DataDir, Held, flock, rename, staged, sync, with_suffix},
     preflight::Repair,
     record::inode,
@@ -167,7 +167,7 @@ impl Staged {
 
     /// Writes a note that belongs in the new `member` directory.
     pub fn write<N: Note>(&self, note: &N) -> Result<()> {
-        write_json(&self.place_of(&self.0.path_of::<N>()), note)
+        write_note(&self.place_of(&self.0.path_of::<N>()), note)
     }
 
     /// Deletes the directories that an earlier swap has set aside under `label`.

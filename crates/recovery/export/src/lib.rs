@@ -47,7 +47,7 @@ use repair::readers::{
     log::{Log, newest_snapshot},
     tail::{self, Tail, Until},
 };
-use vfs::{Fs, OpenMode};
+use vfs::{Fs, OpenMode, Replacement};
 use wal::{CorruptSegment, Keep, Wal};
 
 use error::failed;
@@ -180,12 +180,12 @@ fn write_snap(files: &Files, cut: &walpb::Snapshot, v2_store: String) -> Result<
     let walpb::Snapshot { index, term, conf_state } = cut.clone();
     let metadata = Some(SnapshotMetadata { conf_state, index, term });
     let content = wal::snap::encode(&Snapshot { data: v2_store.into(), metadata });
-    let path = files.snap_dir.join(UNFINISHED_SNAP);
-    let file = files.fs.open(&path, OpenMode::Truncate).map_err(failed("open", &path))?;
-    file.write_at(&content, 0).and_then(|()| file.sync_all()).map_err(failed("write", &path))?;
-    drop(file);
-    let name = wal::snap::name(Term(term), RaftIndex(index));
-    rename(&*files.fs, &files.snap_dir, UNFINISHED_SNAP, &name)
+    let dir = &files.snap_dir;
+    let path = dir.join(wal::snap::name(Term(term), RaftIndex(index)));
+    Replacement::write(&*files.fs, dir.join(UNFINISHED_SNAP), OpenMode::CreateNew, &content)
+        .and_then(|new| new.rename(&path))
+        .and_then(|()| files.fs.sync_dir(dir))
+        .map_err(failed("write", &path))
 }
 
 /// Renames a file in `dir` durably.

@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use vfs::{Fs, OpenMode};
+use vfs::{Fs, OpenMode, Replacement};
 
 /// The suffix that turns the name of a database into that of its checksum file.
 pub const SUM_SUFFIX: &str = ".crc32c";
@@ -51,12 +51,9 @@ impl DbSum {
         let path = sum_path(db);
         let mut name = OsString::from(TEMPORARY);
         name.push(path.file_name().unwrap_or_default());
-        let temporary = path.with_file_name(name);
-        let file = fs.open(&temporary, OpenMode::Truncate)?;
-        file.write_at(format!("{:08x}\n", self.0).as_bytes(), 0)?;
-        file.sync_all()?;
-        drop(file);
-        fs.rename(&temporary, &path)
+        let text = format!("{:08x}\n", self.0);
+        Replacement::write(fs, path.with_file_name(name), OpenMode::CreateNew, text.as_bytes())?
+            .rename(&path)
     }
 
     /// Compares a database with its checksum file, if it has one. Fails with

@@ -20,11 +20,13 @@ pub enum OpenMode {
     Truncate,
     /// The file must not exist.
     CreateNew,
+    /// Like `CreateNew`, but other users may read the file.
+    CreateReadable,
 }
 
 /// A file system. Paths are used as given.
 pub trait Fs: Send + Sync {
-    /// Opens a file. New files have mode 0600.
+    /// Opens a file. New files have mode 0600, unless `mode` says otherwise.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>>;
 
     /// Makes the creations, renames and removals in `dir` durable.

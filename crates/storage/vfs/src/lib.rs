@@ -20,6 +20,8 @@ pub mod memory;
 pub mod mounts;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the real file system")]
 pub mod os;
+mod replacement;
 
 pub use fs::{File, Fs, OpenMode};
 pub use memory::cache_bytes;
+pub use replacement::Replacement;

@@ -72,14 +72,17 @@ impl Fs for MemFs {
         let mut tree = self.tree.lock();
         let found = tree.file(path);
         let content = match (mode, found) {
-            (OpenMode::CreateNew, Ok(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
+            (OpenMode::CreateNew | OpenMode::CreateReadable, Ok(_)) => {
+                return Err(io::ErrorKind::AlreadyExists.into());
+            }
             (OpenMode::Read | OpenMode::Write | OpenMode::Create, Ok(content)) => content,
             (OpenMode::Truncate, Ok(content)) => {
                 content.lock().truncate(0);
                 content
             }
-            (OpenMode::Create | OpenMode::Truncate | OpenMode::CreateNew, Err(error))
-                if error.kind() == io::ErrorKind::NotFound =>
+            (_, Err(error))
+                if !matches!(mode, OpenMode::Read | OpenMode::Write)
+                    && error.kind() == io::ErrorKind::NotFound =>
             {
                 tree.create(path)?
             }

@@ -54,6 +54,7 @@ impl Fs for OsFs {
             OpenMode::Create => options.write(true).create(true).truncate(false),
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
+            OpenMode::CreateReadable => options.write(true).create_new(true).mode(0o644),
         };
         let open = || options.open(path);
         let file = if mode == OpenMode::Read { open() } else { under_claim(&[path], open) };

@@ -22,7 +22,7 @@ struct SavedTokens {
 
 impl Note for SavedTokens {
     const PATH: &str = "member/oxetcd.tokens";
-    const MODE: u32 = 0o600;
+    const MODE: vfs::OpenMode = vfs::OpenMode::CreateNew;
 }
 
 /// Writes the valid tokens. The member must have stopped applying entries.

@@ -9,13 +9,10 @@
 //! restart if that backup has vanished. A third records that the backup was encrypted, whatever its
 //! URL.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::PathBuf};
 
 use ::backup::{names::Timeline, shipper::Status};
-use vfs::{Fs, OpenMode, os::OsFs};
+use vfs::{OpenMode, Replacement, os::OsFs};
 
 use crate::handle::Handle;
 
@@ -65,7 +62,9 @@ impl TimelineFile {
 
     fn write(&self, name: &str, text: &str) {
         let path = self.directory.join(name);
-        if let Err(error) = replace(&path, text) {
+        let temporary = path.with_extension("tmp");
+        let new = Replacement::write(&OsFs, temporary, OpenMode::CreateNew, text.as_bytes());
+        if let Err(error) = new.and_then(|new| new.rename(&path)) {
             conditions::event!(
                 WARN, Warning,
                 path = %path.display(),
@@ -74,14 +73,4 @@ impl TimelineFile {
             );
         }
     }
-}
-
-/// Replaces a file, so that a crash or a full disk leaves either its old text or the new one.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let file = OsFs.open(&temporary, OpenMode::Truncate)?;
-    file.write_at(text.as_bytes(), 0)?;
-    file.sync_all()?;
-    drop(file);
-    OsFs.rename(&temporary, path)
 }

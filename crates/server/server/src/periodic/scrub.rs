@@ -23,7 +23,7 @@ use member_runtime::{
     handle::Handle,
 };
 use tokio::task::JoinSet;
-use vfs::{Fs, OpenMode, os::OsFs};
+use vfs::{OpenMode, Replacement, os::OsFs};
 
 use crate::life_cycle;
 
@@ -197,17 +197,17 @@ async fn walk(handle: &Handle, path: Option<&Path>, from: Position) -> Walk {
 
         let Some(next) = step.next else { break };
         if steps.is_multiple_of(STEPS_PER_SAVE) {
-            save(path, Some(&next));
+            save(path, Some(&next)).await;
         }
         at = next;
 
         if !handle.progress().runs_after(tokio::time::sleep(STEP_PAUSE)).await {
-            save(path, Some(&at));
+            save(path, Some(&at)).await;
             return Walk::Stopped;
         }
     }
 
-    save(path, None);
+    save(path, None).await;
     tracing::info!(rows, bytes, damaged = corrupt, "finished the scrub of the backend");
     Walk::Finished { corrupt }
 }
@@ -221,12 +221,13 @@ fn read(path: &PathBuf) -> (Option<Position>, u64) {
 }
 
 /// Saves the position. After a failure, the next scrub merely starts from the beginning.
-fn save(path: Option<&Path>, at: Option<&Position>) {
-    let Some(path) = path else { return };
+async fn save(path: Option<&Path>, at: Option<&Position>) {
+    let Some(path) = path.map(Path::to_owned) else { return };
     let mut bytes = since_epoch().as_secs().to_be_bytes().to_vec();
     bytes.extend(at.map(Position::to_bytes).unwrap_or_default());
     let temporary = path.with_extension("scrub.tmp");
-    let written = OsFs.open(&temporary, OpenMode::Truncate).and_then(|file| file.append(&bytes));
-    let kept = written.and_then(|()| OsFs.rename(&temporary, path));
+    let replace =
+        move || Replacement::write(&OsFs, temporary, OpenMode::CreateNew, &bytes)?.rename(&path);
+    let kept = executor::blocking(replace).await.expect("a write does not panic");
     conditions::attempted("save the progress of the scrub", kept.err());
 }
