@@ -1,4 +1,8 @@
 //! Splits lines of interactive input into words, and flag values into lists.
+//!
+//! The grammar is that of etcd's `txn` and `watch`, where a quote inside a word is literal. The key
+//! browser and `sh` join quoted parts to one word, and differ from each other in their escapes and
+//! expansions. Each therefore has its own splitter, and only Go's strings are shared.
 
 use super::quote::unquote_lines;
 
@@ -41,8 +45,8 @@ fn split_open(line: &[u8]) -> Option<(Vec<Vec<u8>>, bool)> {
     Some((words, open))
 }
 
-/// Returns the length of the double-quoted word at the start of `text`.
-fn double_quoted(text: &[u8]) -> Option<usize> {
+/// Returns the length of the double-quoted word at the start of `text`, including its quotes.
+pub fn double_quoted(text: &[u8]) -> Option<usize> {
     if text.first() != Some(&b'"') {
         return None;
     }

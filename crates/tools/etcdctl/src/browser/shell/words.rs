@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use go_text::quote::{quote, unquote};
+use go_text::{quote::{quote, unquote}, words::double_quoted};
 use inspect::key_view::decode::text;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -124,7 +124,7 @@ fn word(text: &str, start: usize) -> Result<Token, Unfinished> {
             }
             '"' => {
                 quoted = true;
-                let length = double_quoted(&text[at..]).ok_or(Unfinished)?;
+                let length = double_quoted(&text.as_bytes()[at..]).ok_or(Unfinished)?;
                 word.extend(unquote(&text[at..at + length]).ok_or(Unfinished)?);
                 at += length;
             }
@@ -135,20 +135,6 @@ fn word(text: &str, start: usize) -> Result<Token, Unfinished> {
         }
     }
     Ok(Token::Word { text: word, span: start..at, quoted })
-}
-
-/// Returns the length of the double-quoted string at the start of `text`, including its quotes.
-fn double_quoted(text: &str) -> Option<usize> {
-    let mut escaped = false;
-    for (at, c) in text.char_indices().skip(1) {
-        match c {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
-            '"' => return Some(at + 1),
-            _ => {}
-        }
-    }
-    None
 }
 
 /// Quotes or escapes a word, so that the shell parses it back to the same bytes.
