@@ -9,7 +9,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-use super::encode::{Head, Line};
+use super::encode::{Format, Head, Line};
 use super::logger::Logger;
 use super::notice::Severity;
 
@@ -55,17 +55,11 @@ impl<S: Subscriber> Layer<S> for LogLayer {
 
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let metadata = event.metadata();
-        let Some(severity) = severity(metadata.level()) else { return };
         let core = &self.logger.0;
-        let line = Line::new(core.format);
-        let mut fields = Fields { line, message: String::new(), severity };
-        event.record(&mut fields);
-        if fields.severity < core.lowest {
-            return;
-        }
+        let fields = Fields::of(event, core.format).filter(|it| it.severity >= core.lowest);
+        let Some(Fields { line, message, severity }) = fields else { return };
         let logger = metadata.target().strip_prefix(LOGGER_PREFIX).unwrap_or_default();
         let caller = metadata.file().zip(metadata.line());
-        let Fields { line, message, severity } = fields;
         let at = SystemTime::now();
         core.finish(&Head { severity, at, logger, caller, message: &message }, line);
     }
@@ -82,10 +76,20 @@ fn severity(level: &Level) -> Option<Severity> {
     })
 }
 
-struct Fields {
-    line: Line,
-    message: String,
-    severity: Severity,
+pub(super) struct Fields {
+    pub(super) line: Line,
+    pub(super) message: String,
+    pub(super) severity: Severity,
+}
+
+impl Fields {
+    /// Returns `None` for an event whose level etcd lacks.
+    pub(super) fn of(event: &Event<'_>, format: Format) -> Option<Fields> {
+        let severity = severity(event.metadata().level())?;
+        let mut fields = Fields { line: Line::new(format), message: String::new(), severity };
+        event.record(&mut fields);
+        Some(fields)
+    }
 }
 
 impl Visit for Fields {

@@ -29,6 +29,7 @@ mod rotate_options;
 mod sample;
 mod settings;
 mod timestamp;
+mod tool;
 
 use std::time::SystemTime;
 
@@ -41,6 +42,7 @@ pub use queue::{PATIENCE, lines_lost};
 pub use rotate::Rotating;
 pub use settings::LogConfig;
 pub use timestamp::unknown_zone;
+pub use tool::print_client_events;
 
 /// Validates `--log-rotation-config-json`, with etcd's error texts.
 pub fn check_rotation(json: &str) -> Result<(), String> {

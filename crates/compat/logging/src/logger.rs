@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use go_text::quote::quote;
 
 use super::encode::{Format, Head, Line};
-use super::notice::{Notice, Severity, Value};
+use super::notice::{Notice, Severity};
 use super::output::Outputs;
 use super::queue::Entry;
 use super::rotate_options::Options;
@@ -58,21 +58,9 @@ impl Logger {
     }
 
     pub fn write(&self, notice: &Notice) {
-        if notice.severity < self.0.lowest {
-            return;
+        if notice.severity >= self.0.lowest {
+            self.0.finish(&notice.head(), notice.line(self.0.format));
         }
-        let mut line = Line::new(self.0.format);
-        for (name, value) in &notice.fields {
-            match value {
-                Value::Text(text) => line.text(name, text),
-                Value::Texts(texts) => line.texts(name, texts),
-                Value::Number(number) => line.raw(name, number),
-            }
-        }
-        let Notice { severity, message, caller, .. } = notice;
-        let caller = Some((caller.file(), caller.line()));
-        let at = SystemTime::now();
-        self.0.finish(&Head { severity: *severity, at, logger: "", caller, message }, line);
     }
 
     /// Waits until every queued line is written, or until `deadline`.

@@ -1,8 +1,11 @@
-//! Log levels, and log lines that are held until the logger has been opened.
+//! Log levels, and log lines that are built without `tracing`.
 
-use std::panic::Location;
+use std::{panic::Location, time::SystemTime};
 
-use crate::redact;
+use crate::{
+    encode::{Format, Head, Line},
+    redact,
+};
 
 /// A log level. The levels and their order are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +52,8 @@ impl Severity {
 pub enum Value {
     Text(String),
     Texts(Vec<String>),
-    Number(u64),
+    /// A number or a boolean, which has no quotes.
+    Plain(String),
 }
 
 /// How much a warning about the configuration matters to an operator.
@@ -67,7 +71,7 @@ pub enum Concern {
 /// The fields that may quote the value of any setting.
 const QUOTING: [&str; 5] = ["args", "error", "taken-as", "value", "variable-value"];
 
-/// A line that is logged later, once the logger is open. Parsing the configuration produces these.
+/// A line that a tool prints, or one about the configuration, which waits until the logger is open.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
     pub severity: Severity,
@@ -94,6 +98,11 @@ impl Notice {
         }
     }
 
+    #[track_caller]
+    pub fn info(message: impl Into<String>) -> Notice {
+        Notice::new(Severity::Info, message)
+    }
+
     /// Creates a notice at the level `warn`.
     #[track_caller]
     pub fn warning(concern: Concern, message: impl Into<String>) -> Notice {
@@ -108,7 +117,7 @@ impl Notice {
             let text = match value {
                 Value::Text(text) => redact::for_report(name, text),
                 Value::Texts(texts) => redact::for_report(name, &texts.join(",")),
-                Value::Number(number) => number.to_string(),
+                Value::Plain(text) => text.clone(),
             };
             format!("{name}={text}")
         });
@@ -125,14 +134,32 @@ impl Notice {
         self
     }
 
-    pub fn number(mut self, name: &'static str, value: u64) -> Notice {
-        self.fields.push((name, Value::Number(value)));
+    pub fn plain(mut self, name: &'static str, value: impl ToString) -> Notice {
+        self.fields.push((name, Value::Plain(value.to_string())));
         self
     }
 
     pub fn early(mut self) -> Notice {
         self.early = true;
         self
+    }
+
+    pub(crate) fn head(&self) -> Head<'_> {
+        let Notice { severity, message, caller, .. } = self;
+        let caller = Some((caller.file(), caller.line()));
+        Head { severity: *severity, at: SystemTime::now(), logger: "", caller, message }
+    }
+
+    pub(crate) fn line(&self, format: Format) -> Line {
+        let mut line = Line::new(format);
+        for (name, value) in &self.fields {
+            match value {
+                Value::Text(text) => line.text(name, text),
+                Value::Texts(texts) => line.texts(name, texts),
+                Value::Plain(text) => line.raw(name, text),
+            }
+        }
+        line
     }
 }
 
@@ -147,7 +174,7 @@ mod tests {
             .text("value", "hunter2")
             .texts("args", vec!["hunter2".into()])
             .texts("entry", vec!["x".into(), "http://u:hunter2@h".into()])
-            .number("line", 3);
+            .plain("line", 3);
         assert_eq!(notice.evidence(), "key=a.b, entry=x,http://[redacted]@h, line=3");
         assert_eq!((notice.severity, notice.caller.file()), (Severity::Warn, file!()));
     }

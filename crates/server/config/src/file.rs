@@ -139,7 +139,7 @@ fn take_urls(
 ) -> Result<(), String> {
     let meant = meant::set(url.key, Kind::Urls(url.field, allowed), config, &url.text)?;
     if let Some(meant) = meant {
-        notices.push(meant::notice("key", url.key, &url.text, &meant).number("line", url.line));
+        notices.push(meant::notice("key", url.key, &url.text, &meant).plain("line", url.line));
     }
     Ok(())
 }

@@ -388,14 +388,14 @@ impl Run {
         if self.config.snapshot_count == 0 {
             self.config.snapshot_count = defaults.snapshot_count;
             let notice = Notice::new(Severity::Info, "updating snapshot-count to default");
-            self.notices.push(notice.number("updated-snapshot-count", defaults.snapshot_count));
+            self.notices.push(notice.plain("updated-snapshot-count", defaults.snapshot_count));
         }
         if self.config.snapshot_catchup_entries == 0 {
             let entries = defaults.snapshot_catchup_entries;
             self.config.snapshot_catchup_entries = entries;
             let text = "updating snapshot catch-up entries to default";
             let notice = Notice::new(Severity::Info, text);
-            self.notices.push(notice.number("updated-snapshot-catchup-entries", entries));
+            self.notices.push(notice.plain("updated-snapshot-catchup-entries", entries));
         }
     }
 

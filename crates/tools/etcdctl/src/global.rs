@@ -15,8 +15,9 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
     prompt,
 };
+use logging::{Notice, Severity};
 
-use crate::{hint, log};
+use crate::hint;
 
 /// The prefix of the flags' environment variables.
 const PREFIX: &str = "ETCDCTL_";
@@ -340,8 +341,10 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
             if let Err(why) = taken
                 && hint::is_on_terminal()
             {
-                let fields = [("environment-variable", &*variable), ("error", &why)];
-                log::line("warn", "ignoring environment variable with an invalid value", &fields);
+                Notice::new(Severity::Warn, "ignoring environment variable with an invalid value")
+                    .text("environment-variable", &variable)
+                    .text("error", why)
+                    .print_json();
             }
             used.push(variable);
         }
@@ -356,7 +359,7 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
             hint::print(format_args!("{name} is set, and {}", inspect::hints::SHADOWED));
             let text = "conflicting environment variable is shadowed by corresponding \
                         command-line flag (either unset environment variable or disable flag))";
-            log::line("fatal", text, &[("environment-variable", &name)]);
+            Notice::new(Severity::Fatal, text).text("environment-variable", name).print_json();
             return Err(Failure::silent(1));
         }
         // Runbooks often set `ETCDCTL_API=3`. With the value 2 this code does not run.
@@ -365,9 +368,12 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
         if name.starts_with(PREFIX) && !names_this_api {
             let meant = meant(&name[PREFIX.len()..]).map(variable);
             // The value is omitted because it may be a password.
-            let mut fields = vec![("environment-variable", &*name)];
-            fields.extend(meant.as_deref().map(|meant| ("did-you-mean", meant)));
-            log::line("warn", "unrecognized environment variable", &fields);
+            let mut notice = Notice::new(Severity::Warn, "unrecognized environment variable")
+                .text("environment-variable", name);
+            if let Some(meant) = meant {
+                notice = notice.text("did-you-mean", meant);
+            }
+            notice.print_json();
         }
     }
     Ok(())

@@ -15,7 +15,6 @@ mod commands;
 mod confirm;
 mod global;
 mod hint;
-mod log;
 mod printer;
 mod process;
 mod progress;

@@ -19,11 +19,13 @@ use go_flags::{
     format::Format,
 };
 use tokio::runtime::{Builder, Runtime};
-use tracing::subscriber::{DefaultGuard, NoSubscriber, set_default};
+use tracing::{
+    Level,
+    subscriber::{DefaultGuard, NoSubscriber, set_default},
+};
 
 use crate::{
     global::{self, Spec},
-    log,
     printer::{Display, Output},
 };
 use watchdog::Watchdog;
@@ -59,7 +61,13 @@ impl Session {
                 eprintln!("{}={}", global::variable(flag.name), flags.shown(flag.name));
             }
         }
-        log::install(debug);
+        logging::print_client_events(match std::env::var("ETCD_CLIENT_DEBUG").as_deref() {
+            Ok("debug") => Level::DEBUG,
+            Ok("warn") => Level::WARN,
+            Ok("error") => Level::ERROR,
+            _ if debug => Level::DEBUG,
+            _ => Level::INFO,
+        });
         let spec = Spec::from_flags(&flags)?;
         let format = Format::named(flags.text("write-out"))?;
         let runtime = runtime.enable_all().build();

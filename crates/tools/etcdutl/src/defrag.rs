@@ -8,21 +8,18 @@ use backend::{
 };
 use go_flags::exit::{Failure, Outcome};
 use go_text::size;
+use logging::Notice;
 use restore::copy::{Copy, Edit};
 use restore_cli::REPORTER;
-use serde_json::Value;
 use vfs::{
     Fs,
     os::{OsFs, renames_open_files},
 };
 
 use crate::{
-    console,
     exit::{io, remove_if_present},
     open::{self, Database, Timeout},
 };
-
-const PLACE: &str = "utl/defrag.rs";
 
 pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
     let in_dir = |failure: Failure| {
@@ -75,21 +72,19 @@ fn logged(path: &Path, work: impl FnOnce() -> Outcome) -> Outcome {
     let began = Instant::now();
     let metadata = || fs::metadata(path).map_err(|error| io("stat", path, &error));
     let before = metadata()?.len();
-    let fields = [
-        ("path", Value::from(path.display().to_string())),
-        ("current-db-size-bytes", before.into()),
-        ("current-db-size", size::bytes(before).into()),
-    ];
-    console::info(PLACE, "defragmenting", &fields);
+    Notice::info("defragmenting")
+        .text("path", path.to_string_lossy())
+        .plain("current-db-size-bytes", before)
+        .text("current-db-size", size::bytes(before))
+        .print_console();
     work()?;
     let after = metadata()?.len();
-    let fields = [
-        ("path", Value::from(path.display().to_string())),
-        ("current-db-size-bytes-diff", (after as i64 - before as i64).into()),
-        ("current-db-size-bytes", after.into()),
-        ("current-db-size", size::bytes(after).into()),
-        ("took", format!("{:?}", began.elapsed()).into()),
-    ];
-    console::info(PLACE, "finished defragmenting directory", &fields);
+    Notice::info("finished defragmenting directory")
+        .text("path", path.to_string_lossy())
+        .plain("current-db-size-bytes-diff", after as i64 - before as i64)
+        .plain("current-db-size-bytes", after)
+        .text("current-db-size", size::bytes(after))
+        .text("took", format!("{:?}", began.elapsed()))
+        .print_console();
     Ok(())
 }

@@ -14,7 +14,6 @@ mod bbolt_files;
 mod certificates;
 mod check;
 mod cli;
-mod console;
 mod defrag;
 mod exit;
 mod file_store;

@@ -19,20 +19,18 @@ use backend::{
     schema,
 };
 use go_flags::exit::Failure;
+use logging::{Notice, Severity};
 use prost::Message;
 use restore::copy::Edit;
-use serde_json::Value;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 
 use crate::{
-    console,
     defrag::rewrite,
     file_store::FileStore,
     open::{self, Database, Timeout},
 };
 
-const PLACE: &str = "utl/migrate.rs";
 /// The key of the version in the meta bucket.
 const STORAGE_VERSION: &str = "storageVersion";
 
@@ -116,17 +114,21 @@ impl Change {
 
     fn log_result(&self) {
         for step in &self.steps {
-            let fields = [("new-storage-version", Value::from(step.to_string()))];
-            console::info(PLACE, "updated storage version", &fields);
+            Notice::info("updated storage version")
+                .text("new-storage-version", step.to_string())
+                .print_console();
         }
         if !self.steps.is_empty() {
             return;
         }
         match self.storage_version {
-            None => console::warn(PLACE, "forcefully cleared storage version", &[]),
+            None => {
+                Notice::new(Severity::Warn, "forcefully cleared storage version").print_console()
+            }
             Some(version) => {
-                let fields = [("storage-version", Value::from(version.short()))];
-                console::warn(PLACE, "forcefully set storage version", &fields);
+                Notice::new(Severity::Warn, "forcefully set storage version")
+                    .text("storage-version", version.short())
+                    .print_console();
             }
         }
     }
@@ -142,11 +144,12 @@ fn plan(
     let current = detect(store).inspect_err(|_| {
         let message = "failed to detect storage version. Please make sure you are using data dir \
                        from etcd v3.5 and older";
-        console::error(PLACE, message, &[]);
+        Notice::new(Severity::Error, message).print_console();
     })?;
     if current == target {
-        let fields = [("storage-version", Value::from(current.short()))];
-        console::info(PLACE, "storage version up-to-date", &fields);
+        Notice::info("storage version up-to-date")
+            .text("storage-version", current.short())
+            .print_console();
         return Ok(None);
     }
 
@@ -155,8 +158,9 @@ fn plan(
         Ok(steps) => Ok(Some(Change::to(target, steps))),
         Err(failure) if !force => Err(failure),
         Err(failure) => {
-            let fields = [("error", Value::from(failure.to_string()))];
-            console::info(PLACE, "normal migrate failed, trying with force", &fields);
+            Notice::info("normal migrate failed, trying with force")
+                .text("error", failure.to_string())
+                .print_console();
             Ok(Some(Change::to(target, Vec::new())))
         }
     }
@@ -222,8 +226,9 @@ fn steps(
 fn needed_by_wal(data_dir: &Path) -> Result<Option<Version>, Failure> {
     let member = datadir::DataDir::locate(data_dir, None).map_err(crate::exit::chain)?;
     let failed = |what: &str, error: &dyn std::fmt::Display| {
-        let fields = [("error", Value::from(error.to_string()))];
-        console::error(PLACE, "Failed to finalize config", &fields);
+        Notice::new(Severity::Error, "Failed to finalize config")
+            .text("error", error.to_string())
+            .print_console();
         Failure::error(member.without_wal(format_args!("{what}: {error}")))
     };
 

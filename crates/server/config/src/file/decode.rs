@@ -164,7 +164,7 @@ impl<'a> Decoder<'a> {
                 if meant != words {
                     let notice =
                         meant::notice("key", field.path, &words.join(","), &meant.join(","));
-                    self.notices.push(notice.number("line", node.line));
+                    self.notices.push(notice.plain("line", node.line));
                 }
                 *target(self.config) = meant.into_iter().map(str::to_string).collect();
             }
@@ -202,7 +202,7 @@ impl<'a> Decoder<'a> {
             let text = "duration without a unit is read as nanoseconds; add a unit, such as 10s";
             let notice = Notice::warning(Concern::Mistake, text).text("key", field.path);
             let notice = notice.text("value", node.text.as_str());
-            self.notices.push(notice.number("line", node.line));
+            self.notices.push(notice.plain("line", node.line));
         }
         true
     }
@@ -231,7 +231,7 @@ impl<'a> Decoder<'a> {
 
         match meant::set(key, kind, self.config, text) {
             Ok(Some(meant)) => {
-                self.notices.push(meant::notice("key", key, text, &meant).number("line", line));
+                self.notices.push(meant::notice("key", key, text, &meant).plain("line", line));
                 true
             }
             Ok(None) => true,

@@ -310,7 +310,7 @@ impl<'t> Reader<'t, '_> {
             let concern = if loses_keys { Concern::Mistake } else { Concern::Ignored };
             let text = "duplicate configuration key; using the last value";
             let notice = Notice::warning(concern, text).text("key", entry.key.as_str());
-            let notice = notice.number("line", earlier.line).number("last-line", entry.line);
+            let notice = notice.plain("line", earlier.line).plain("last-line", entry.line);
             self.notices.push(notice);
         }
         *earlier = entry;
@@ -339,7 +339,7 @@ impl<'t> Reader<'t, '_> {
             let text = "ignoring the rest of the configuration file; indent all top-level keys \
                         equally and remove any '---' between them";
             self.notices
-                .push(Notice::warning(Concern::Mistake, text).number("from-line", at as u64 + 1));
+                .push(Notice::warning(Concern::Mistake, text).plain("from-line", at as u64 + 1));
         }
         Ok(())
     }

@@ -62,7 +62,7 @@ fn is_missed(path: &str, node: &Node, config: &Config) -> bool {
 /// Returns the warning about an unknown key. It omits the value, which may be a credential.
 pub(super) fn notice(path: &str, line: u64) -> Notice {
     let text = "ignoring unrecognized configuration key";
-    let notice = Notice::warning(Concern::Ignored, text).text("key", path).number("line", line);
+    let notice = Notice::warning(Concern::Ignored, text).text("key", path).plain("line", line);
     match suggestion(path) {
         Some(suggestion) => notice.text("did-you-mean", suggestion),
         None => notice,

@@ -42,7 +42,7 @@ fn shown(notice: &Notice) -> String {
         let value = match value {
             logging::Value::Text(text) => format!("{text:?}"),
             logging::Value::Texts(texts) => format!("{texts:?}"),
-            logging::Value::Number(number) => number.to_string(),
+            logging::Value::Plain(text) => text.clone(),
         };
         line.push_str(&format!(" {name}={value}"));
     }

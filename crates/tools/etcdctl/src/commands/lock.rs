@@ -9,9 +9,10 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use logging::{Notice, Severity};
 
 use crate::{
-    hint, log,
+    hint,
     printer::Output,
     process::{self, Interrupt, os},
     session::Session,
@@ -55,7 +56,7 @@ async fn hold(
     let ttl = match ttl {
         ..=0 => {
             let text = "WithTTL(): TTL should be > 0, preserving current TTL";
-            log::line("warn", text, &[("current-session-ttl", "60")]);
+            Notice::new(Severity::Warn, text).plain("current-session-ttl", 60).print_json();
             client::session::DEFAULT_TTL
         }
         ttl => ttl,

@@ -26,6 +26,7 @@ use go_flags::{
 };
 use go_text::{duration::GoDuration, error, size};
 use inspect::doctor::confirm_read;
+use logging::Notice;
 use tokio::time::timeout;
 use tracing::{instrument::WithSubscriber, subscriber::NoSubscriber};
 use vfs::{
@@ -35,7 +36,6 @@ use vfs::{
 
 use crate::{
     global::FLAGS,
-    log,
     progress::{Progress, Unit},
     session::{Session, print_line},
 };
@@ -195,7 +195,7 @@ impl Part {
         let file = options.open(&path).map_err(|error| {
             format!("could not open {} ({})", path.display(), error::file("open", &path, &error))
         })?;
-        log::line("info", "created temporary db file", &[("path", &path.to_string_lossy())]);
+        Notice::info("created temporary db file").text("path", path.to_string_lossy()).print_json();
         Ok((file, Part { path }))
     }
 
@@ -226,7 +226,7 @@ async fn fetch(
 ) -> Result<String, String> {
     let start = Instant::now();
     let mut chunks = client.snapshot().await.map_err(|error| error.to_string())?;
-    log::line("info", "fetching snapshot", &[("endpoint", endpoint)]);
+    Notice::info("fetching snapshot").text("endpoint", endpoint).print_json();
     let check = has_contact(client.without_deadline()).with_subscriber(NoSubscriber::new());
     let check = tokio::spawn(timeout(CONFIRMATION, check));
 
@@ -246,7 +246,7 @@ async fn fetch(
         progress.show(size, Some(size.saturating_add(chunk.remaining_bytes)));
     }
     drop(progress);
-    log::line("info", "completed snapshot read; closing", &[]);
+    Notice::info("completed snapshot read; closing").print_json();
     if size % SECTOR != CHECKSUM {
         return Err(format!("sha256 checksum not found [bytes: {size}]"));
     }
@@ -258,21 +258,17 @@ async fn fetch(
         _ => {}
     }
     let took = GoDuration::from(start.elapsed()).to_string();
-    log::line(
-        "info",
-        "fetched snapshot",
-        &[
-            ("endpoint", endpoint),
-            ("size", &size::bytes(size)),
-            ("took", &took),
-            ("etcd-version", &version),
-        ],
-    );
+    Notice::info("fetched snapshot")
+        .text("endpoint", endpoint)
+        .text("size", size::bytes(size))
+        .text("took", took)
+        .text("etcd-version", &version)
+        .print_json();
     if let Target::Part(file, part) = target {
         drop(file);
         part.finish(path)?;
     }
-    log::line("info", "saved", &[("path", &path.to_string_lossy())]);
+    Notice::info("saved").text("path", path.to_string_lossy()).print_json();
 
     if !matches!(timeout(CONFIRMATION_WAIT, check).await, Ok(Ok(Ok(true)))) {
         logging::to_stderr(&format!(

@@ -1,24 +1,20 @@
 //! `etcdutl snapshot restore`: creates a data dir from a snapshot file, and logs what etcd's
 //! command logs.
 
-use std::path::Path;
-
 use backend::bbolt::Db;
 use backup::revisions::Choice;
 use go_flags::exit::Failure;
 use go_text::quote::shell_word;
+use logging::Notice;
 use restore::{Start, copy::Rows};
 use restore_cli::REPORTER;
-use serde_json::Value;
 
 use super::{
     create::{Creation, Restore, StartRevision, Written, cluster},
     from_backend,
     places::owner,
 };
-use crate::{console, open};
-
-const PLACE: &str = "snapshot/restore.rs";
+use crate::open;
 
 pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     if config.start_revision.is_some() && config.bump_revision > 0 {
@@ -100,36 +96,32 @@ fn report_start(config: &Restore, start: i64, others_must_join: bool) {
 }
 
 fn log_places(config: &Restore, creation: &Creation, message: &str) {
-    let text = |path: &Path| Value::from(path.display().to_string());
-    let fields = [
-        ("path", text(&config.snapshot)),
-        ("wal-dir", text(&creation.places.wal_dir)),
-        ("data-dir", text(&creation.places.data_dir)),
-        ("snap-dir", text(&creation.places.snap_dir)),
-        ("initial-memory-map-size", config.initial_mmap_bytes.into()),
-    ];
-    console::info(PLACE, message, &fields);
+    Notice::info(message)
+        .text("path", config.snapshot.to_string_lossy())
+        .text("wal-dir", creation.places.wal_dir.to_string_lossy())
+        .text("data-dir", creation.places.data_dir.to_string_lossy())
+        .text("snap-dir", creation.places.snap_dir.to_string_lossy())
+        .plain("initial-memory-map-size", config.initial_mmap_bytes)
+        .print_console();
 }
 
 fn log_changes(Written { revision, start, cluster, .. }: &Written) {
     if start > revision {
-        let fields = [
-            ("latest-revision", (*revision).into()),
-            ("bump-amount", (start - revision).into()),
-            ("new-latest-revision", (*start).into()),
-        ];
-        console::info(PLACE, "bumping latest revision", &fields);
-        console::info(PLACE, "marking revision compacted", &[("revision", (*start).into())]);
+        Notice::info("bumping latest revision")
+            .plain("latest-revision", revision)
+            .plain("bump-amount", start - revision)
+            .plain("new-latest-revision", start)
+            .print_console();
+        Notice::info("marking revision compacted").plain("revision", start).print_console();
     }
-    console::info(PLACE, "Trimming membership information from the backend...", &[]);
+    Notice::info("Trimming membership information from the backend...").print_console();
     for member in cluster.members() {
-        let fields = [
-            ("cluster-id", Value::from(cluster.cluster_id.to_string())),
-            ("local-member-id", "0".into()),
-            ("added-peer-id", member.id.to_string().into()),
-            ("added-peer-peer-urls", member.peer_urls.clone().into()),
-            ("added-peer-is-learner", false.into()),
-        ];
-        console::info(PLACE, "added member", &fields);
+        Notice::info("added member")
+            .text("cluster-id", cluster.cluster_id.to_string())
+            .text("local-member-id", "0")
+            .text("added-peer-id", member.id.to_string())
+            .texts("added-peer-peer-urls", member.peer_urls.clone())
+            .plain("added-peer-is-learner", false)
+            .print_console();
     }
 }

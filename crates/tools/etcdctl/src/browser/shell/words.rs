@@ -6,7 +6,10 @@
 
 use std::ops::Range;
 
-use go_text::{quote::{quote, unquote}, words::double_quoted};
+use go_text::{
+    quote::{quote, unquote},
+    words::double_quoted,
+};
 use inspect::key_view::decode::text;
 
 #[derive(Debug, Default, PartialEq, Eq)]
