@@ -22,7 +22,7 @@ mod wanted;
 
 pub(crate) use callers::screen;
 pub(crate) use driver::{Life, before_raft, prepare};
-pub(crate) use lead::{check_promotion, give_way, keeps_data};
+pub(crate) use lead::give_way;
 pub(crate) use local::Local;
 pub(crate) use restart::has_restarted;
 pub(crate) use routes::{member_urls, route};

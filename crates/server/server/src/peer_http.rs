@@ -23,6 +23,7 @@ use member_runtime::{
     common::Failure,
     handle::Handle,
     operations::{
+        learners,
         leases::{self, LeaseFailure},
         members,
     },
@@ -101,7 +102,7 @@ async fn promote(handle: &Handle, id: &str, headers: &HeaderMap) -> Response<Bod
     let token = headers.get(header::AUTHORIZATION);
     let promoted = async {
         handle.auth.require_admin(&caller(token)).await?;
-        crate::life_cycle::check_promotion(handle, id).await?;
+        learners::check_promotion(handle, id).await?;
         members::promote(handle, id, token).await
     };
     let response = match promoted.await {
@@ -120,7 +121,7 @@ async fn in_sync(handle: &Handle, id: &str) -> Response<Body> {
     let id = MemberId(id.parse().unwrap_or(0));
     let checked = async {
         members::check_in_sync(handle, id).await?;
-        crate::life_cycle::check_promotion(handle, id).await
+        learners::check_promotion(handle, id).await
     };
     let response = match checked.await {
         Ok(()) => reply(StatusCode::NO_CONTENT, JSON, ""),

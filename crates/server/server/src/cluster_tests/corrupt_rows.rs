@@ -9,9 +9,9 @@ use api::{
 use http::Method;
 
 use super::*;
-use member_runtime::{disk, reports::exposition};
+use member_runtime::{disk, operations::storage_version, reports::exposition};
 
-use crate::{periodic::cluster_version::storage, services::maintenance};
+use crate::services::maintenance;
 
 impl Rig {
     /// Flips a bit after each occurrence of `text` in the backend file.
@@ -34,8 +34,9 @@ async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     rig.start_with(1, |it| it.version_check = Duration::from_millis(50)).await;
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
-    let recorded =
-        || storage::version(&handle.store).unwrap().is_some_and(|version| version.minor == 7);
+    let recorded = || {
+        storage_version::version(&handle.store).unwrap().is_some_and(|version| version.minor == 7)
+    };
     eventually("the store has its version", recorded).await;
     rig.put(1, "k", "1").await;
     disk::flush(&handle.store);

@@ -10,10 +10,13 @@ use api::{
 };
 use futures_util::future::FutureExt as _;
 use lease::{Lessor, RenewError};
-use member_runtime::{operations::leases, peers::versions};
+use member_runtime::{
+    operations::{downgrade::downgrade, leases},
+    peers::versions,
+};
 
 use super::*;
-use crate::{periodic::cluster_version::downgrade::downgrade, services::lock};
+use crate::services::lock;
 
 pub(super) fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
     InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }

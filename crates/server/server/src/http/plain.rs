@@ -13,13 +13,14 @@ use http_stack::{
 use member_runtime::{
     disk::{StoreHandle, space::stalls},
     handle::Handle,
+    operations::storage_version,
     reports::exposition,
 };
 use tonic::body::Body;
 
 use super::health;
 
-use crate::{listen::Surface, periodic::cluster_version::storage};
+use crate::listen::Surface;
 
 pub(crate) async fn route(
     member: &Handle,
@@ -96,7 +97,7 @@ async fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
     // not.
     let store = handle.clone();
     let read = move || match stalls::troubles(&store).next() {
-        None => storage::version(&store).ok().flatten().map(|version| version.to_string()),
+        None => storage_version::version(&store).ok().flatten().map(|version| version.to_string()),
         Some(_) => None,
     };
     let storage = executor::blocking(read).await.ok().flatten();

@@ -10,14 +10,17 @@ use http_stack::reply::go_error;
 use member_runtime::handle::Handle;
 use parking_lot::Mutex;
 use rafthttp::headers;
-use repair::rules::{founding::LISTEN_MS, outdated, strangers, survey::Caller};
+use repair::{
+    life::Reply,
+    rules::{founding::LISTEN_MS, outdated, strangers, survey::Caller},
+};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
 };
 use tonic::body::Body;
 
-use super::{local::Local, peers::Reply};
+use super::local::Local;
 use crate::peer_trust::Sender;
 
 /// How long a caller is remembered after its last request.

@@ -7,7 +7,10 @@ mod starting;
 use std::{fmt, time::Duration};
 
 use api::ids::ClusterId;
-use member_runtime::{common::fatal, peers::client::PeerClient};
+use member_runtime::{
+    common::fatal,
+    peers::client::{PeerClient, reports},
+};
 use repair::{
     life::{Event, ExitReason, Flags, Host, LeaderResponse, Query, Reply, Standing, Stop},
     reports::{Hold, Peer},
@@ -163,7 +166,7 @@ impl<P: Phase> Host for Driver<P> {
 
     async fn ask(&self, urls: &[String], query: Query) -> Vec<Reply> {
         let limit = (query == Query::Quorum).then_some(self.quorum_limit);
-        peers::ask(self.phase.client(), urls, limit).await
+        reports::ask(self.phase.client(), urls, limit).await
     }
 
     async fn survey(&self, peers: Vec<Peer>, limit_ms: u64) -> (Vec<Seen>, Vec<String>) {

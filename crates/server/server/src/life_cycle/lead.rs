@@ -6,7 +6,7 @@
 
 use api::{error::Error, ids::MemberId};
 use futures_util::future::join_all;
-use member_runtime::{common::Failure, handle::Handle, operations::members};
+use member_runtime::{common::Failure, handle::Handle, operations::learners::ask_health};
 use membership::InitialCluster;
 use repair::{
     reports::Peer,
@@ -18,11 +18,7 @@ use repair::{
     },
 };
 
-use super::{
-    local::Local,
-    peers::{self, Reply},
-    routes::report,
-};
+use super::{local::Local, peers, routes::report};
 
 pub(super) async fn admit(
     handle: &Handle,
@@ -57,24 +53,6 @@ pub(super) async fn admit(
         }
     }
     Ok(Decision::Proceed)
-}
-
-/// Returns whether a learner is known never to abandon its data, so that any leader may promote it.
-pub(crate) async fn keeps_data(handle: &Handle, id: MemberId) -> bool {
-    ask_health(handle, id).await.is_some_and(Health::keeps_data)
-}
-
-/// Refuses a client's promotion of a learner that may still abandon its data.
-pub(crate) async fn check_promotion(handle: &Handle, id: MemberId) -> Result<(), Failure> {
-    if !handle.limits().auto_membership {
-        return Ok(());
-    }
-    handle.status.catch_up().await?;
-    let is_learner = handle.shared().membership().learners().any(|it| it.id == id);
-    if is_learner && !keeps_data(handle, id).await {
-        return members::count_promotion(handle, Err(Error::LearnerNotReady.into()));
-    }
-    Ok(())
 }
 
 /// Takes one step towards `list`. A follower keeps the list too, because it may lead next.
@@ -162,15 +140,4 @@ async fn survey(handle: &Handle, local: &Local) -> Result<(View, raft_node::Stat
         ..View::default()
     };
     Ok((view, seen.status))
-}
-
-/// Queries another member, if it is connected.
-async fn ask_health(handle: &Handle, id: MemberId) -> Option<Health> {
-    handle.status.active_since(id)?;
-    let urls = handle.shared().membership().member(id)?.peer_urls.clone();
-    peers::ask(&handle.peers, &urls, None).await.into_iter().find_map(|reply| match reply {
-        Reply::Report(report) => Health::of(id, &report),
-        Reply::Unsupported => Some(Health::default()),
-        Reply::Silent => None,
-    })
 }

@@ -5,10 +5,13 @@ use std::time::Duration;
 use api::ids::ClusterId;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use member_runtime::peers::client::{PeerClient, PeerRequest, PeerResponse};
+use member_runtime::peers::client::{
+    PeerClient, PeerRequest,
+    reports::{REPORT_LIMIT, ask, send},
+};
 use rafthttp::headers;
 use repair::{
-    life::{LeaderResponse, REPORT_MS},
+    life::{LeaderResponse, Reply},
     reports::{self, MemberReport, Peer},
     rules::{
         admission::{JOIN_PATH, PROMOTE_PATH, RETURN_PATH, Route},
@@ -18,8 +21,6 @@ use repair::{
 };
 use serde::Serialize;
 
-pub(super) use repair::life::Reply;
-
 /// The path on the peer port that takes a corrupt member's [`Request`].
 pub(super) const HEAL_PATH: &str = "/oxetcd/heal";
 /// The path on the peer port that takes a fenced or empty member's [`Request`].
@@ -27,16 +28,8 @@ pub(super) const REJOIN_PATH: &str = "/oxetcd/rejoin";
 /// The path on the peer port that takes the [`MemberReport`] of a member whose cluster has replaced
 /// the receiver's.
 pub(super) const FENCE_PATH: &str = "/oxetcd/fence";
-const REPORT_LIMIT: Duration = Duration::from_millis(REPORT_MS);
 /// The time for a leader to query all members and commit a change.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
-
-async fn send(client: &PeerClient, request: PeerRequest<'_>) -> Option<PeerResponse> {
-    client
-        .send(PeerRequest { response_bytes_max: reports::RESPONSE_BYTES_MAX, ..request })
-        .await
-        .ok()
-}
 
 fn post<'a>(
     url: &'a str,
@@ -55,32 +48,6 @@ pub(super) async fn reports(
     quorum: Option<Duration>,
 ) -> Vec<MemberReport> {
     ask(client, urls, quorum).await.into_iter().filter_map(Reply::into_report).collect()
-}
-
-/// Asks all of these URLs at once. With `quorum`, each member has that long to find out whether it
-/// has quorum.
-pub(super) async fn ask(
-    client: &PeerClient,
-    urls: &[String],
-    quorum: Option<Duration>,
-) -> Vec<Reply> {
-    let path = match quorum {
-        Some(_) => format!("{}?{}", reports::PATH, reports::QUORUM_QUERY),
-        None => reports::PATH.to_owned(),
-    };
-    let limit = REPORT_LIMIT + quorum.unwrap_or_default();
-    let pending: Vec<_> = urls
-        .iter()
-        .map(|url| send(client, PeerRequest::new(Method::GET, url, &path, limit)))
-        .collect();
-    let read = |response: Option<PeerResponse>| match response {
-        Some(response) if response.status == StatusCode::NOT_FOUND => Reply::Unsupported,
-        Some(response) => {
-            serde_json::from_slice(&response.body).map_or(Reply::Silent, Reply::Report)
-        }
-        None => Reply::Silent,
-    };
-    join_all(pending).await.into_iter().map(read).collect()
 }
 
 /// Asks these members at once. Also returns the error of each one that has sent no report.

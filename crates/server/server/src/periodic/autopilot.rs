@@ -18,7 +18,7 @@ use api::{
 };
 use conditions::{Evidence, Topic};
 use config::GoDuration;
-use member_runtime::handle::Handle;
+use member_runtime::{handle::Handle, operations::learners};
 use tokio::task::JoinSet;
 
 /// The minimum interval between log lines about one member, whose state may flap.
@@ -58,7 +58,7 @@ pub(crate) async fn run(handle: Handle, auto_membership: bool) {
             let seen = seen.status;
             let must_ask = auto_membership && matches!(step, Step::Promote(_));
             running_step.spawn(async move {
-                if !must_ask || crate::life_cycle::keeps_data(&handle, step.member()).await {
+                if !must_ask || learners::keeps_data(&handle, step.member()).await {
                     take(handle, step, status, seen).await;
                 } else {
                     let text = format!(

@@ -10,7 +10,11 @@ use api::{
     ids::MemberId,
 };
 use http::HeaderValue;
-use member_runtime::{auth::Caller, handle::Handle, operations::members};
+use member_runtime::{
+    auth::Caller,
+    handle::Handle,
+    operations::{learners, members},
+};
 use tonic::metadata::MetadataMap;
 
 use super::Result;
@@ -102,7 +106,7 @@ pub(crate) async fn promote(
     request: MemberPromoteRequest,
     metadata: &MetadataMap,
 ) -> Result<MemberPromoteResponse> {
-    crate::life_cycle::check_promotion(member, MemberId(request.id)).await?;
+    learners::check_promotion(member, MemberId(request.id)).await?;
     let token = token(metadata);
     let members = members::promote(member, MemberId(request.id), token.as_ref()).await?;
     let header = Some(member.status.header_without_revision());

@@ -19,12 +19,12 @@ use member_runtime::{
     auth::Caller,
     disk::{self, StoreHandle, space},
     handle::Handle,
+    operations::{downgrade, storage_version},
 };
 use membership::Downgrade;
 use tonic::metadata::MetadataMap;
 
 use super::{Messages, Result, failure};
-use crate::periodic::cluster_version;
 
 /// Leadership transfers and defragmentations are limited only by their client's deadline.
 const NO_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
@@ -132,7 +132,7 @@ pub(crate) async fn downgrade(
     _: &Caller,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse> {
-    cluster_version::downgrade::downgrade(member, request).await
+    downgrade::downgrade(member, request).await
 }
 
 pub(super) async fn hash_history(store: &StoreHandle, revision: i64) -> Result<HashKvResponse> {
@@ -160,7 +160,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 fn full_status(handle: &StoreHandle) -> StatusResponse {
     let mut status = status_in_memory(handle);
     if space::stalls::troubles(handle).next().is_none() {
-        match cluster_version::storage::version(handle) {
+        match storage_version::version(handle) {
             Ok(version) => {
                 status.storage_version = version.map(|it| it.to_string()).unwrap_or_default()
             }

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod hash_kv;
 pub mod lease;
 pub mod promote;
+pub mod reports;
 
 use std::{sync::Arc, time::Duration};
 

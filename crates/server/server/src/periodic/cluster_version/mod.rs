@@ -2,10 +2,7 @@
 //! (`docs/internals/spec/raft-server.md`, section 10).
 //!
 //! The rules are in `member_runtime::peers::versions`. `monitor` queries the members and proposes
-//! changes, `downgrade` implements the RPC, `storage` records the storage version in the backend,
-//! and `export` exports the data directory for the older release.
+//! changes, and `export` exports the data directory for the older release.
 
-pub(crate) mod downgrade;
 pub(crate) mod export;
 pub(crate) mod monitor;
-pub(crate) mod storage;

@@ -4,11 +4,14 @@
 use std::time::Duration;
 
 use api::{etcdserverpb::InternalRaftRequest, membershippb::ClusterVersionSetRequest};
-use member_runtime::{handle::Handle, peers::versions as decide};
+use member_runtime::{
+    handle::Handle,
+    operations::{downgrade, storage_version},
+    peers::versions as decide,
+};
 use membership::Version;
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{downgrade, storage};
 use crate::periodic::others;
 
 /// While this member leads, updates the cluster version at the start of its term and after each
@@ -131,7 +134,7 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
 pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
     let mut cluster_version = handle.status.events.watch_cluster_version();
     cluster_version.mark_changed();
-    let mut reported = storage::version(&handle.store).ok().flatten();
+    let mut reported = storage_version::version(&handle.store).ok().flatten();
     loop {
         tokio::select! {
             changed = cluster_version.changed() => changed.expect("the sender is in the handle"),
@@ -140,7 +143,8 @@ pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
         }
         let handle = handle.clone();
         let done =
-            executor::blocking(move || storage::follow_cluster(&handle.store, reported)).await;
+            executor::blocking(move || storage_version::follow_cluster(&handle.store, reported))
+                .await;
         match done.expect("it does not panic") {
             Ok(version) => reported = version,
             Err(failure) => {

@@ -11,10 +11,9 @@ use api::{
 };
 use membership::{Downgrade, Version};
 
-use member_runtime::peers::versions as decide;
-use member_runtime::{common::Failure, handle::Handle};
+use crate::{common::Failure, handle::Handle, peers::versions as decide};
 
-pub(crate) async fn downgrade(
+pub async fn downgrade(
     handle: &Handle,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse, Failure> {
@@ -105,7 +104,7 @@ async fn cancel(handle: &Handle) -> Result<Version, Failure> {
 }
 
 /// Proposes a downgrade to `target`, or with `None` the end of the current one.
-pub(crate) async fn set(handle: &Handle, target: Option<Version>) -> Result<(), Failure> {
+pub async fn set(handle: &Handle, target: Option<Version>) -> Result<(), Failure> {
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
     handle

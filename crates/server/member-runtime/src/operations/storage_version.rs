@@ -9,7 +9,7 @@ use api::release::{self, Capability};
 use backend::{Op, schema::meta};
 use membership::Version;
 
-use member_runtime::{
+use crate::{
     common::Failure,
     disk::{self, StoreHandle},
 };
@@ -18,7 +18,7 @@ use member_runtime::{
 const UNRECORDED: Version = Capability::ImpliedStorageVersion.oldest();
 
 /// Returns the storage version, or `None` while the backend is empty. Fails if its row is corrupt.
-pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
+pub fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
     let view = handle.backend.read()?;
     if let Some(recorded) = meta::read_storage_version(&*view)? {
         return Ok(Version::parse(&recorded));
@@ -32,7 +32,7 @@ pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> 
 ///
 /// The entry that sets the cluster version writes the storage version too. This covers a backend
 /// that came from etcd or from a restore without one.
-pub(crate) fn follow_cluster(
+pub fn follow_cluster(
     handle: &StoreHandle,
     reported: Option<Version>,
 ) -> Result<Option<Version>, Failure> {
