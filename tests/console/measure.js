@@ -43,7 +43,7 @@ async function usage(members, seconds) {
   }));
 }
 
-const assets = new URL("../../crates/server/server/src/console/assets/", import.meta.url);
+const assets = new URL("../../crates/server/console/assets/", import.meta.url);
 const served = readdirSync(assets).filter((name) => !name.endsWith(".d.ts"));
 report("assets, uncompressed", served.reduce((sum, name) => sum + statSync(new URL(name, assets)).size, 0) / 1000, "kB", 300);
 

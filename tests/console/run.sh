@@ -9,6 +9,6 @@ export OXETCD
 cd "$(dirname "$(readlink -f "$0")")"
 ./install.sh
 
-(cd ../.. && tests/console/node_modules/.bin/eslint --config tests/console/eslint.config.js crates/server/server/src/console/assets/*.js tests/console/*.js)
+(cd ../.. && tests/console/node_modules/.bin/eslint --config tests/console/eslint.config.js crates/server/console/assets/*.js tests/console/*.js)
 node_modules/.bin/tsc --project tsconfig.json
 node --test --test-concurrency=1 --test-reporter=spec ./*.test.js

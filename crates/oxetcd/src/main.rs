@@ -54,12 +54,12 @@ fn main() -> ExitCode {
             if role == Role::Server {
                 overview::explain_client_command(&args);
             }
-            let allocator = server::Allocator {
+            let allocator = daemon::Allocator {
                 give_back: allocator::give_back,
                 retain_for: allocator::retain_for,
                 in_use: allocator::in_use,
             };
-            server::main(named("etcd", args), allocator)
+            daemon::main(named("etcd", args), allocator)
         }
         Role::Ctl => etcdctl::main(named("etcdctl", args), etcdutl::main, etcdutl::backup::run),
         Role::Utl => etcdutl::main(named("etcdutl", args)),

@@ -151,7 +151,7 @@ impl Builder {
             flag.push(value);
             flag
         });
-        let parsed = server::embedded::configure(flags).map_err(Error::Config)?;
+        let parsed = daemon::embedded::configure(flags).map_err(Error::Config)?;
         if parsed.config.heals() && !cfg!(panic = "unwind") {
             let why = "--self-heal restarts the member in process, which needs panic = \"unwind\"";
             return Err(Error::Config(why.to_owned()));

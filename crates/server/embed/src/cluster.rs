@@ -6,7 +6,7 @@ use std::{
 };
 
 use client::Client;
-use server::embedded::Stop;
+use daemon::embedded::Stop;
 
 use crate::{Builder, Error, Member, builder::cluster_entry, member::connect, ports::Ports};
 

@@ -4,7 +4,7 @@ use std::{fmt, path::Path, sync::Arc, time::Duration};
 
 use client::{Client, Endpoint};
 use config::Parsed;
-use server::embedded::Stop;
+use daemon::embedded::Stop;
 use tempfile::TempDir;
 
 use crate::{Builder, Error, ports::Ports, run::Run};

@@ -8,8 +8,8 @@ use std::{
 };
 
 use config::Parsed;
+use daemon::embedded::{self, Stop};
 use executor::{Cause, FaultDomain};
-use server::embedded::{self, Stop};
 use tokio::sync::watch;
 
 use crate::Error;

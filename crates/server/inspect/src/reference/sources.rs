@@ -3,8 +3,15 @@
 use std::{fs, path::Path};
 
 /// The directories in `crates` whose code fails the requests of clients.
-const SERVING: [&str; 5] =
-    ["server/server", "server/member-runtime", "state/apply", "state/auth", "state/watch"];
+const SERVING: [&str; 7] = [
+    "server/client-api",
+    "server/console",
+    "server/daemon",
+    "server/member-runtime",
+    "state/apply",
+    "state/auth",
+    "state/watch",
+];
 
 /// A string that begins like this is an error for a client.
 const PREFIXES: [&str; 4] = ["\"etcdserver: ", "\"oxetcd: ", "\"mvcc: ", "\"auth: "];

@@ -1,0 +1,155 @@
+//! Accepts and serves the connections of browsers, and does the console's periodic work.
+
+use std::{
+    convert::Infallible,
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use client_api::{listener::Listener, tls_refusal::log_refusal};
+use config::Config;
+use futures_util::future::join_all;
+use hyper::{server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use member_runtime::{
+    calls::Ends, common::clock::unix_ms, handle::Handle, telemetry::metrics::totals::Totals,
+};
+use tls::Acceptor;
+use tokio::{
+    task::{AbortHandle, JoinSet},
+    time::{MissedTickBehavior, interval, timeout},
+};
+
+use crate::{
+    guard::Link, report::Reporter, routes, series::STEP, state::State, viewer::Credentials,
+};
+
+/// The connections that one listener keeps open. A browser opens up to six.
+const CONNECTIONS_MAX: usize = 128;
+/// How many of them may come from one address of another machine.
+const OF_ADDRESS_MAX: usize = 32;
+/// How long a connection may take to send its first byte and complete its handshake.
+const ARRIVAL: Duration = Duration::from_secs(20);
+/// How long a connection may wait for the head of its next request.
+const IDLE: Duration = Duration::from_secs(20);
+/// After this time a connection is closed, so that a certificate is verified again, and a client
+/// that does not read cannot keep a response in memory.
+const LIFETIME: Duration = Duration::from_secs(300);
+/// How long the last request of a connection may then take.
+const GRACE: Duration = Duration::from_secs(30);
+const HEAD_BYTES_MAX: usize = 128 << 10;
+
+/// Starts to serve the console until the member stops, if it has any listeners.
+pub fn spawn(
+    handle: &Handle,
+    config: &Config,
+    reporter: Reporter,
+    listeners: Vec<(Listener, Acceptor)>,
+    tasks: &mut JoinSet<()>,
+) {
+    if listeners.is_empty() {
+        return;
+    }
+    let urls = config.listen_console_urls().texts();
+    let edits = config.console_allow_edits();
+    tracing::info!(urls = %logging::strings(&urls), "allow-edits" = edits, "serving the web console");
+    let console = Arc::new(State::new(handle, config, reporter));
+    tasks.spawn(async move {
+        let accepting = listeners.iter().map(|(listener, tls)| accept(&console, listener, tls));
+        tokio::select! {
+            _ = join_all(accepting) => {}
+            () = console.run() => {}
+            () = console.handle.progress().wait_stopping() => {}
+        }
+    });
+}
+
+/// Accepts connections. Dropping the future closes them.
+async fn accept(console: &Arc<State>, listener: &Listener, acceptor: &Acceptor) {
+    let mut connections = JoinSet::new();
+    let mut remotes: Vec<(IpAddr, AbortHandle)> = Vec::new();
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
+            Some(_) = connections.join_next() => continue,
+        };
+
+        match accepted {
+            Ok(socket) => {
+                let ip = socket.remote_address().map(|remote| remote.ip().to_canonical());
+                let ip = ip.filter(|ip| !ip.is_loopback());
+                remotes.retain(|(_, task)| !task.is_finished());
+                if remotes.iter().filter(|(it, _)| Some(*it) == ip).count() < OF_ADDRESS_MAX {
+                    let serving = serve(console.clone(), acceptor.clone(), socket);
+                    let task = connections.spawn(executor::guard_task(serving));
+                    remotes.extend(ip.map(|ip| (ip, task)));
+                }
+            }
+            Err(error) => {
+                client_api::accept::failed("console", &error).await;
+            }
+        }
+    }
+}
+
+async fn serve(console: Arc<State>, acceptor: Acceptor, socket: tls::Socket) {
+    let remote = socket.remote_address();
+    match tokio::time::timeout(ARRIVAL, acceptor.accept(socket)).await {
+        Ok(Ok((stream, identity))) => console.serve(stream, &identity).await,
+        Ok(Err(error)) => log_refusal("console", remote, &error),
+        // Browsers open connections that they never use.
+        Err(_) => {}
+    }
+}
+
+impl State {
+    /// Samples the metrics for the charts and maintains the sessions. It never returns.
+    pub(crate) async fn run(&self) {
+        let mut ticks = interval(STEP);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let totals = Totals::read(&self.handle.observers().metrics, self.handle.progress());
+            self.series.lock().add(Instant::now(), unix_ms(), totals);
+            // A simple token expires after minutes without use, which would end the session of a
+            // hidden tab. Using it also reveals whether a change of password has revoked it.
+            for (id, token) in self.sessions.sweep(Instant::now()) {
+                let caller = Credentials { token: Some(token), ..Credentials::default() }.caller();
+                if self.handle.auth.identify(&caller).await.is_err() {
+                    self.sessions.close(&id);
+                }
+            }
+        }
+    }
+
+    /// Serves one connection until it closes.
+    pub(crate) async fn serve(self: Arc<Self>, stream: tls::Stream, identity: &tls::PeerIdentity) {
+        let link = Link {
+            ends: Ends { remote: identity.remote, local: stream.socket().local_address() },
+            is_tls: identity.is_tls,
+            common_name: identity.common_name().map(Arc::from),
+        };
+        let client = self.handle.clients.connect(link.ends, identity.common_name());
+
+        let service = service_fn(|request| {
+            let state = self.clone();
+            let link = link.clone();
+            let client = client.clone();
+            async move { Ok::<_, Infallible>(routes::respond(&state, &link, &client, request).await) }
+        });
+        let mut builder = http1::Builder::new();
+        builder.timer(TokioTimer::new()).header_read_timeout(IDLE).max_buf_size(HEAD_BYTES_MAX);
+        let connection = builder.serve_connection(TokioIo::new(stream), service);
+
+        tokio::pin!(connection);
+        let served = tokio::select! {
+            served = timeout(LIFETIME, connection.as_mut()) => served,
+            () = client.evicted() => return,
+        };
+        if served.is_err() {
+            connection.as_mut().graceful_shutdown();
+            let _ = timeout(GRACE, connection).await;
+        }
+    }
+}
