@@ -1,4 +1,4 @@
-// How each kind of condition in crates/net/conditions/src/kinds.rs is caused and remedied.
+// How each kind of condition in crates/diagnostics/conditions/src/kinds.rs is caused and remedied.
 
 package main
 

@@ -13,7 +13,7 @@ import (
 )
 
 func TestEveryKindOfConditionHasADrill(t *testing.T) {
-	source := string(step.Must(os.ReadFile("../../crates/net/conditions/src/kinds.rs")))
+	source := string(step.Must(os.ReadFile("../../crates/diagnostics/conditions/src/kinds.rs")))
 	kinds := regexp.MustCompile(`(?m)^\s*([A-Z_0-9]+):\s*"([^"]+)",\s*(\w+),`).FindAllStringSubmatch(source, -1)
 	if len(kinds) != len(conditionDrills)+len(undrilled) {
 		t.Errorf("there are %d kinds, but %d drills and %d exceptions", len(kinds), len(conditionDrills), len(undrilled))

@@ -18,6 +18,7 @@ const ORDER: &[&str] = &[
     "crates/storage",
     "crates/state",
     "crates/consensus",
+    "crates/diagnostics",
     "crates/net",
     "crates/client",
     "crates/recovery",

@@ -5,7 +5,7 @@ use proc_macro2::{Delimiter, Group, Spacing, TokenStream, TokenTree};
 
 /// rustfmt's `max_width`.
 const WIDTH: usize = 100;
-/// The code of a member, apart from the crate `conditions`.
+/// The code of a member, apart from its diagnostics.
 const OF_MEMBER: [&str; 4] =
     ["crates/net/", "crates/recovery/", "crates/server/", "crates/storage/"];
 
@@ -15,7 +15,6 @@ pub(crate) fn check(file: &str, text: &str, findings: &mut Vec<String>) {
     let is_product = file.starts_with("crates/") && !is_test;
     let is_member = is_product
         && OF_MEMBER.iter().any(|folder| file.starts_with(folder))
-        && !file.starts_with("crates/net/conditions/")
         && !file.ends_with("tests.rs");
     for (number, line) in (1..).zip(text.lines()) {
         if is_member && warns_directly(line) {
