@@ -27,7 +27,7 @@ mod swap;
 pub use aside::set_aside;
 pub use examine::open_checked;
 pub use go_text::quote::shell_word;
-pub use notes::{Failure, Note, Roster};
+pub use notes::{Note, RecoveryFailure, Roster};
 pub use own_copy::OwnCopy;
 pub use owner::{Acting, create_files_as_owner, create_files_like};
 pub use place::{DataDir, Held};

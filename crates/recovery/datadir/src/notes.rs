@@ -49,9 +49,9 @@ impl Note for Order {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Failure(pub String);
+pub struct RecoveryFailure(pub String);
 
-impl Note for Failure {
+impl Note for RecoveryFailure {
     const PATH: &str = "member/oxetcd.recover-failed";
 }
 

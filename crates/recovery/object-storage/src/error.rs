@@ -6,7 +6,7 @@ use http::StatusCode;
 
 use crate::{
     place::{Place, Provider},
-    requests::{Failure, Refusal},
+    requests::{Refusal, SendError},
 };
 
 /// The clock difference that Amazon and most other servers tolerate in signatures.
@@ -67,7 +67,7 @@ impl Attempt<'_> {
     }
 
     pub(crate) fn timed_out(&self, limit: Duration) -> Error {
-        let (kind, why) = self.explain(&Failure::Stalled(limit));
+        let (kind, why) = self.explain(&SendError::Stalled(limit));
         self.failed(kind, why)
     }
 
@@ -80,19 +80,19 @@ impl Attempt<'_> {
         self.failed(kind, why)
     }
 
-    fn explain(&self, failure: &Failure) -> (Kind, String) {
+    fn explain(&self, failure: &SendError) -> (Kind, String) {
         match failure {
-            Failure::Refused(refusal) => self.explain_refusal(refusal),
-            Failure::Stalled(_) => (
+            SendError::Refused(refusal) => self.explain_refusal(refusal),
+            SendError::Stalled(_) => (
                 Kind::Timeout,
                 format!("{failure}; check the network, or increase timeout= in the URL"),
             ),
-            Failure::Keys(text) => (Kind::Keys, text.clone()),
-            Failure::Invalid(text) => (
+            SendError::Keys(text) => (Kind::Keys, text.clone()),
+            SendError::Invalid(text) => (
                 Kind::Other,
                 format!("{text}; check endpoint= and any proxy in front of the server"),
             ),
-            Failure::Cut(text) => {
+            SendError::Cut(text) => {
                 let endpoint = self.place.endpoint.as_deref().unwrap_or_default();
                 let hint = match endpoint.starts_with("http:") {
                     true => "; if the server uses TLS, set endpoint=https://",
@@ -100,10 +100,10 @@ impl Attempt<'_> {
                 };
                 (Kind::Unreachable, format!("{text}{hint}"))
             }
-            Failure::Unreached(text) => {
+            SendError::Unreached(text) => {
                 (Kind::Unreachable, format!("{text}; check endpoint=, region= and the network"))
             }
-            Failure::Certificate(text) => {
+            SendError::Certificate(text) => {
                 let advice = "specify the server's CA certificate with ca=FILE, or set endpoint=http:// \
                      if the server does not use TLS";
                 (Kind::Unreachable, format!("{text}; {advice}"))
@@ -238,14 +238,14 @@ fn clock(refusal: &Refusal) -> String {
 }
 
 /// Finds this crate's failure among the sources of an error.
-pub(crate) fn failure(error: &object_store::Error) -> Option<&Failure> {
+pub(crate) fn failure(error: &object_store::Error) -> Option<&SendError> {
     successors(error.source(), |&error| error.source()).find_map(|error| error.downcast_ref())
 }
 
 /// Finds the server's error response among the sources of an error.
 pub(crate) fn refusal(error: &object_store::Error) -> Option<&Refusal> {
     match failure(error)? {
-        Failure::Refused(refusal) => Some(refusal),
+        SendError::Refused(refusal) => Some(refusal),
         _ => None,
     }
 }

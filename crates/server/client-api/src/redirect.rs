@@ -1,7 +1,7 @@
 //! Sends clients to other members while this one is cut off from its leader
 //! (`--redirect-clients`).
 //!
-//! A call or a stream ends with [`Failure::REDIRECT`], after which etcd's Go client and ours try
+//! A call or a stream ends with [`RpcError::REDIRECT`], after which etcd's Go client and ours try
 //! their next endpoint, even for a write. A unary call is therefore refused only before its service
 //! function has started. `member_core::redirect` recognizes clients that have nowhere else to go.
 //!
@@ -24,7 +24,7 @@ use api::{
 };
 use http::HeaderMap;
 use member_core::redirect::{Attempt, Returns};
-use member_runtime::{calls::Connection, common::Failure, handle::Handle};
+use member_runtime::{calls::Connection, common::RpcError, handle::Handle};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
@@ -97,7 +97,7 @@ impl Redirects {
 impl Redirect {
     /// Refuses a unary call that would wait for the leader. If it stays, it is checked for the
     /// leader that it requires.
-    pub(crate) fn check_call<M: Message + Any>(&self, request: &M) -> Result<(), Failure> {
+    pub(crate) fn check_call<M: Message + Any>(&self, request: &M) -> Result<(), RpcError> {
         if !is_local(request) {
             self.check_attempt(request)?;
         }
@@ -107,7 +107,7 @@ impl Redirect {
         Ok(())
     }
 
-    fn check_attempt(&self, request: &impl Message) -> Result<(), Failure> {
+    fn check_attempt(&self, request: &impl Message) -> Result<(), RpcError> {
         let attempt = Attempt {
             connection: self.connection.id,
             fingerprint: self.fingerprint(request.encode_to_vec()),
@@ -118,7 +118,7 @@ impl Redirect {
     }
 
     /// Refuses a new watch stream.
-    pub(crate) fn check_stream(&self) -> Result<(), Failure> {
+    pub(crate) fn check_stream(&self) -> Result<(), RpcError> {
         if !self.is_movable_watch() {
             return Ok(());
         }
@@ -128,7 +128,7 @@ impl Redirect {
 
     /// Moves a watch stream that is about to be closed with `no leader`. No other open stream may
     /// move, because the other members may have compacted the revisions at which it would resume.
-    pub(crate) fn check_watchers(&self) -> Result<(), Failure> {
+    pub(crate) fn check_watchers(&self) -> Result<(), RpcError> {
         if !self.is_movable_watch() || !self.watchers.lock().can_resume() {
             return Ok(());
         }
@@ -153,13 +153,13 @@ impl Redirect {
         2 * gone >= voters.len()
     }
 
-    fn refuse_if(&self, rule: impl FnOnce(&mut Returns, u64) -> bool) -> Result<(), Failure> {
+    fn refuse_if(&self, rule: impl FnOnce(&mut Returns, u64) -> bool) -> Result<(), RpcError> {
         let member = self.member();
         if !rule(&mut self.shared.returns.lock(), self.now_ms()) {
             return Ok(());
         }
         member.observers().metrics.requests.redirects.inc();
-        Err(Failure::REDIRECT)
+        Err(RpcError::REDIRECT)
     }
 
     fn fingerprint(&self, contents: impl Hash) -> u64 {

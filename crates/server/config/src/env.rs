@@ -14,7 +14,7 @@ use crate::{
     argv::Argv,
     flags::{self, Status},
     meant,
-    parse::Failure,
+    parse::FlagError,
     settings::Config,
     similar,
 };
@@ -25,7 +25,7 @@ const SHADOWED: &str = "conflicting environment variable is shadowed by correspo
                         command-line flag (either unset environment variable or disable flag))";
 
 /// A variable conflicts with its flag, which a notice has already reported.
-const CONFLICT: Failure = Failure::Exit(1, String::new());
+const CONFLICT: FlagError = FlagError::Exit(1, String::new());
 
 pub(crate) struct Env(pub(crate) Vec<(String, String)>);
 
@@ -48,7 +48,7 @@ pub(crate) fn apply(
     argv: &Argv,
     config: &mut Config,
     notices: &mut Vec<Notice>,
-) -> Result<BTreeSet<&'static str>, Failure> {
+) -> Result<BTreeSet<&'static str>, FlagError> {
     let version = env.get(VERSION);
     if !version.is_empty() {
         let notice =
@@ -102,7 +102,7 @@ pub(crate) fn apply(
     }
 
     report_rest(env, argv, config, &used, notices)?;
-    invalid.map_or(Ok(given), |error| Err(Failure::Invalid(error)))
+    invalid.map_or(Ok(given), |error| Err(FlagError::Invalid(error)))
 }
 
 /// Fails if the path of a directory has lost bytes that were not UTF-8. The member would otherwise
@@ -122,7 +122,7 @@ fn report_rest(
     config: &Config,
     used: &BTreeSet<String>,
     notices: &mut Vec<Notice>,
-) -> Result<(), Failure> {
+) -> Result<(), FlagError> {
     // The variable of an older name also conflicts with the current flag.
     let on_command_line: BTreeMap<String, &str> = flags::all()
         .filter_map(|flag| {
@@ -175,7 +175,7 @@ mod tests {
     fn run(
         given: &[&'static str],
         env: &[(&str, &str)],
-    ) -> (Config, Vec<String>, Result<BTreeSet<&'static str>, Failure>) {
+    ) -> (Config, Vec<String>, Result<BTreeSet<&'static str>, FlagError>) {
         let argv = Argv { given: given.iter().copied().collect(), ..Argv::default() };
         let env = Env(env.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect());
         let mut config = Config::default();
@@ -241,7 +241,7 @@ mod tests {
         let (config, notices, result) = run(&[], &env);
         let error =
             "invalid value \"maybe\" for ETCD_PRE_VOTE: parse error (expected true or false)";
-        assert_eq!(result, Err(Failure::Invalid(error.to_string())));
+        assert_eq!(result, Err(FlagError::Invalid(error.to_string())));
         assert_eq!((config.name.as_str(), notices.len()), ("n", 1));
     }
 
@@ -288,6 +288,6 @@ mod tests {
         let (config, notices, result) = run(&[], &env[..3]);
         assert_eq!((config, notices.len(), result), (Config::default(), 3, Ok(BTreeSet::new())));
         assert!(!notices.concat().contains("hunter2"));
-        assert!(matches!(run(&[], &env).2, Err(Failure::Invalid(_))));
+        assert!(matches!(run(&[], &env).2, Err(FlagError::Invalid(_))));
     }
 }

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 
 use logging::{Concern, Notice};
 
-use crate::{flags::Kind, meant, parse::Failure, settings::Config, urls::UrlList};
+use crate::{flags::Kind, meant, parse::FlagError, settings::Config, urls::UrlList};
 use decode::{Decoder, Text};
 use node::{Entry, Node, Value};
 
@@ -31,8 +31,8 @@ pub(crate) fn read(
     file: &[u8],
     config: &mut Config,
     notices: &mut Vec<Notice>,
-) -> Result<BTreeSet<String>, Failure> {
-    let yaml = |e: String| Failure::Invalid(format!("error converting YAML to JSON: yaml: {e}"));
+) -> Result<BTreeSet<String>, FlagError> {
+    let yaml = |e: String| FlagError::Invalid(format!("error converting YAML to JSON: yaml: {e}"));
     let text = text::decode(file).map_err(yaml)?;
     let root = Node::parse(&text, notices).map_err(yaml)?;
 
@@ -51,13 +51,13 @@ pub(crate) fn read(
     let Decoder { error, urls, gates, unknown, .. } = decoder;
     if let Some(error) = error {
         let text = format!("error unmarshaling JSON: while decoding JSON: json: {error}");
-        return Err(Failure::Invalid(text));
+        return Err(FlagError::Invalid(text));
     }
 
     check_peer_section(&root)?;
 
     if let Some(gates) = gates.filter(|text| !text.is_empty()) {
-        config.feature_gates.set(&gates).map_err(Failure::Invalid)?;
+        config.feature_gates.set(&gates).map_err(FlagError::Invalid)?;
     }
     set_urls(urls, config, notices)?;
     for key in unknown.iter().filter(|key| key.is_missed(config)) {
@@ -69,7 +69,7 @@ pub(crate) fn read(
 
 /// etcd rejects the section `peer-transport-security` if it is empty. oxetcd allows that, unless
 /// its keys appear at the top level, because the member would then run without its certificates.
-fn check_peer_section(root: &Node) -> Result<(), Failure> {
+fn check_peer_section(root: &Node) -> Result<(), FlagError> {
     let empty =
         |entry: &Entry| entry.key == "peer-transport-security" && entry.node.value == Value::Null;
     // YAML takes an indentation of non-breaking spaces for a part of the key.
@@ -79,7 +79,7 @@ fn check_peer_section(root: &Node) -> Result<(), Failure> {
     {
         let key = entry.key.trim();
         let line = entry.line;
-        return Err(Failure::Invalid(format!(
+        return Err(FlagError::Invalid(format!(
             "invalid peer-transport-security (the section is empty; indent {key} on line {line} \
              and the section's other keys)"
         )));
@@ -102,7 +102,7 @@ fn set_urls(
     urls: Vec<Text<UrlList>>,
     config: &mut Config,
     notices: &mut Vec<Notice>,
-) -> Result<(), Failure> {
+) -> Result<(), FlagError> {
     let given =
         |key: &'static str| urls.iter().filter(move |url| url.key == key && !url.text.is_empty());
 
@@ -117,7 +117,7 @@ fn set_urls(
                 let place = format!("line {}, {key}", url.line);
                 let text =
                     format!("unexpected error setting up {name_in_error}: {error} ({place})\n");
-                Failure::Exit(1, text)
+                FlagError::Exit(1, text)
             })?;
         }
     }
@@ -125,7 +125,7 @@ fn set_urls(
     for url in given("cors") {
         *(url.field)(config) = UrlList::default();
         take_urls(url, "*", config, notices).map_err(|error| {
-            Failure::Invalid(format!("invalid value of cors in line {}: {error}", url.line))
+            FlagError::Invalid(format!("invalid value of cors in line {}: {error}", url.line))
         })?;
     }
     Ok(())

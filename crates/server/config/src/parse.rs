@@ -64,7 +64,7 @@ impl Exit {
 
 /// A failure after the command line has been parsed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum FlagError {
     /// An error that is logged as "failed to verify flags".
     Invalid(String),
     /// No client URL is advertised, which etcd logs twice.
@@ -141,7 +141,7 @@ fn log_open_failure(args: &[OsString], error: String) -> Exit {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let mut run = Run::default();
     run.announce(&args);
-    run.exit(Failure::Invalid(error))
+    run.exit(FlagError::Invalid(error))
 }
 
 fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Exit> {
@@ -167,9 +167,9 @@ struct Run {
 }
 
 impl Run {
-    fn fill(&mut self, argv: &Argv, env: &Env) -> Result<(), Failure> {
+    fn fill(&mut self, argv: &Argv, env: &Env) -> Result<(), FlagError> {
         if let Some(word) = argv.words.first() {
-            return Err(Failure::Invalid(argv::not_a_flag(word)));
+            return Err(FlagError::Invalid(argv::not_a_flag(word)));
         }
         let path = match self.config.config_file.as_str() {
             "" => self.file_of_env(env),
@@ -228,11 +228,11 @@ impl Run {
         std::mem::take(&mut self.config.config_file)
     }
 
-    fn fill_from_flags(&mut self, argv: &Argv, env: &Env) -> Result<(), Failure> {
+    fn fill_from_flags(&mut self, argv: &Argv, env: &Env) -> Result<(), FlagError> {
         let from_env = env::apply(env, argv, &mut self.config, &mut self.notices)?;
         let given: BTreeSet<&str> = argv.given.union(&from_env).copied().collect();
         if let Some(flag) = argv.cut_tls_file.filter(|flag| self.etcd_opens(flag)) {
-            return Err(Failure::Invalid(go_flags::lost::cut_after(flag)));
+            return Err(FlagError::Invalid(go_flags::lost::cut_after(flag)));
         }
 
         self.raise_raft_timeouts();
@@ -250,7 +250,7 @@ impl Run {
         if config.discovery_fallback == "proxy" {
             let text = "v2 proxy is deprecated, and --discovery-fallback can't be configured as \
                         \"proxy\"";
-            return Err(Failure::Invalid(text.to_string()));
+            return Err(FlagError::Invalid(text.to_string()));
         }
         let checked = self.check();
         self.warn_of(&given);
@@ -278,10 +278,11 @@ impl Run {
         lists.into_iter().any(|list| is_secure(list.joined()))
     }
 
-    fn fill_from_file(&mut self, path: String) -> Result<(), Failure> {
-        let bytes = std::fs::read(&path)
-            .map_err(|error| Failure::Invalid(format!("open {path}: {}", error::system(&error))))?;
-        secrets::check_file(&bytes).map_err(Failure::Invalid)?;
+    fn fill_from_file(&mut self, path: String) -> Result<(), FlagError> {
+        let bytes = std::fs::read(&path).map_err(|error| {
+            FlagError::Invalid(format!("open {path}: {}", error::system(&error)))
+        })?;
+        secrets::check_file(&bytes).map_err(FlagError::Invalid)?;
         let keys = file::read(&bytes, &mut self.config, &mut self.notices)?;
         let checked = self.check();
         if checked.is_err() {
@@ -296,7 +297,7 @@ impl Run {
         Ok(())
     }
 
-    fn check(&mut self) -> Result<(), Failure> {
+    fn check(&mut self) -> Result<(), FlagError> {
         if self.config.log.outputs.is_empty() {
             self.config.log.outputs = LogConfig::default().outputs;
         }
@@ -399,18 +400,18 @@ impl Run {
         }
     }
 
-    fn exit(mut self, failure: Failure) -> Exit {
+    fn exit(mut self, failure: FlagError) -> Exit {
         let (code, stderr) = match failure {
-            Failure::Exit(code, stderr) => {
+            FlagError::Exit(code, stderr) => {
                 // In these cases, etcd exits before it logs "Running: ".
                 self.notices.pop();
                 (code, stderr)
             }
-            Failure::Invalid(error) => {
+            FlagError::Invalid(error) => {
                 self.fail("failed to verify flags", &error);
                 (1, String::new())
             }
-            Failure::AdvertiseMissing => {
+            FlagError::AdvertiseMissing => {
                 self.fail("failed to verify flags", ADVERTISE_MISSING);
                 self.fail("advertise client URLs are not set", ADVERTISE_MISSING);
                 (1, String::new())

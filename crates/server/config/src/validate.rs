@@ -11,7 +11,7 @@ use logging::{Concern, JOURNAL, Notice, Severity};
 
 use crate::{
     Url,
-    parse::Failure,
+    parse::FlagError,
     settings::{Config, DEFAULT_NAME, LogConfig},
 };
 
@@ -24,12 +24,12 @@ const SAMPLING_PER: i64 = 1_000_000;
 const AUTOPILOT_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// Checks everything except the log settings, which [`check_log`] checks first.
-pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), Failure> {
-    check_member(config, notices).map_err(Failure::Invalid)?;
+pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), FlagError> {
+    check_member(config, notices).map_err(FlagError::Invalid)?;
     if config.advertise_client_urls.is_empty() {
-        return Err(Failure::AdvertiseMissing);
+        return Err(FlagError::AdvertiseMissing);
     }
-    check_features(config, notices).map_err(Failure::Invalid)
+    check_features(config, notices).map_err(FlagError::Invalid)
 }
 
 /// Checks the flags that place a member in its cluster.
@@ -114,8 +114,8 @@ pub fn check_autopilot_time(name: &str, time: Duration) -> Result<(), String> {
 }
 
 /// Checks the log settings without opening the outputs.
-pub(crate) fn check_log(log: &LogConfig) -> Result<(), Failure> {
-    let invalid = |text: String| Err(Failure::Invalid(text));
+pub(crate) fn check_log(log: &LogConfig) -> Result<(), FlagError> {
+    let invalid = |text: String| Err(FlagError::Invalid(text));
     match log.logger.as_str() {
         "zap" => {}
         "capnslog" => return invalid("--logger=capnslog is removed in v3.5".to_string()),
@@ -134,7 +134,7 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), Failure> {
                         defined";
             return invalid(text.to_string());
         }
-        logging::check_rotation(&log.rotation_json).map_err(Failure::Invalid)?;
+        logging::check_rotation(&log.rotation_json).map_err(FlagError::Invalid)?;
     }
     if several && log.outputs.iter().any(|output| output == JOURNAL) {
         let outputs = quote_list(&log.outputs);
@@ -147,7 +147,7 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), Failure> {
     if Severity::parse(&log.level).is_none() {
         // etcd panics on an invalid level.
         let text = format!("panic: unrecognized level: {}\n", quote(&log.level));
-        return Err(Failure::Exit(2, text));
+        return Err(FlagError::Exit(2, text));
     }
     if !["", "json", "console"].contains(&log.format.as_str()) {
         let format = &log.format;

@@ -5,7 +5,7 @@ use client::Code;
 use http::{Response, StatusCode};
 use http_stack::reply::reply;
 use inspect::key_view::decode::text;
-use member_runtime::common::Failure;
+use member_runtime::common::RpcError;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value, json};
 use tonic::body::Body;
@@ -99,8 +99,8 @@ impl From<client::Error> for ApiError {
     }
 }
 
-impl From<Failure> for ApiError {
-    fn from(failure: Failure) -> ApiError {
+impl From<RpcError> for ApiError {
+    fn from(failure: RpcError) -> ApiError {
         client::Error::from(tonic::Status::from(failure)).into()
     }
 }
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_put_beyond_a_quota_names_the_quota() {
-        let error = ApiError::from(Failure::from(Etcd::NoSpace));
+        let error = ApiError::from(RpcError::from(Etcd::NoSpace));
         assert_eq!((error.status, error.code), (StatusCode::INSUFFICIENT_STORAGE, "no-space"));
         assert!(error.message.contains("quota"));
     }

@@ -19,7 +19,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, reply};
 use hyper::body::Incoming;
-use member_runtime::{auth::Caller, common::Failure, handle::Handle, reports};
+use member_runtime::{auth::Caller, common::RpcError, handle::Handle, reports};
 use prost::Message;
 use tokio::time::timeout;
 use tonic::{Status, body::Body, metadata::MetadataMap};
@@ -191,7 +191,7 @@ impl Reporter {
     /// Builds a report without checking permissions.
     pub(crate) async fn report(&self, wanted: &ReportRequest) -> Result<Report, Status> {
         if self.handle.progress().stopping() {
-            return Err(Failure::from(Error::Stopped).into());
+            return Err(RpcError::from(Error::Stopped).into());
         }
 
         let links = operations::links(&self.handle, &wanted.link_targets).await;

@@ -25,7 +25,7 @@ use tonic::{body::Body, metadata::MetadataMap};
 
 use member_runtime::{
     auth::Caller,
-    common::Failure,
+    common::RpcError,
     handle::Handle,
     operations::{
         learners,
@@ -132,7 +132,7 @@ fn caller(token: Option<&HeaderValue>) -> Caller {
 }
 
 /// Refuses a forwarded promotion. The forwarding member retries errors that it does not recognize.
-fn refuse_promotion(failure: &Failure) -> Response<Body> {
+fn refuse_promotion(failure: &RpcError) -> Response<Body> {
     if failure.is(Error::MemberNotFound) {
         go_error(StatusCode::NOT_FOUND, "membership: ID not found")
     } else if failure.is(Error::MemberNotLearner) {

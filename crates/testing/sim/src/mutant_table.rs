@@ -7,7 +7,7 @@ use mutants::{Mutant, Rarity};
 use crate::{
     cluster::kill_then_lose_power,
     runner::{Part, Seeds, describe, run_one},
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
 impl Row {
     /// Returns the failure of a run that fails the mutant's check with the mutant, and passes
     /// without it.
-    pub fn catch(&mut self, run: impl Fn() -> Result<(), Failure>) -> Option<Failure> {
+    pub fn catch(&mut self, run: impl Fn() -> Result<(), RunError>) -> Option<RunError> {
         mutants::switch_mutant(Some(self.mutant));
         let outcome = run();
         mutants::switch_mutant(None);

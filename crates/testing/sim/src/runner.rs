@@ -17,7 +17,7 @@ use crate::{
     cluster::{Report, Swarm, run, run_automatic, run_degraded, run_pairs, run_procedure},
     coverage::{Coverage, FLOOR_SEEDS, SEEDS_MIN},
     tally::{self, Strike},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -178,7 +178,7 @@ pub fn remember_panics() {
 }
 
 /// Runs one part of a seed. A panic, such as a violated invariant in a member, is a failure too.
-pub fn run_one(part: Part, seed: u64) -> Result<Report, Failure> {
+pub fn run_one(part: Part, seed: u64) -> Result<Report, RunError> {
     let run = match part {
         Part::Cluster => run,
         Part::AutoMembership => run_automatic,
@@ -193,7 +193,7 @@ pub fn run_one(part: Part, seed: u64) -> Result<Report, Failure> {
 }
 
 /// Describes the failure of a seed, followed by the parameters of its run.
-pub fn describe(part: Part, seed: u64, failure: &Failure) -> String {
+pub fn describe(part: Part, seed: u64, failure: &RunError) -> String {
     match part {
         Part::AutoMembership => format!("seed {seed} (--only auto-membership): {failure}"),
         Part::Procedures => format!("seed {seed} (--only procedures): {failure}"),

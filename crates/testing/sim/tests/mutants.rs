@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use mutants::Mutant;
 use sim::{
     mutant_table::{Row, named},
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
-fn fail(check: Check, what: &str) -> Result<(), Failure> {
-    Err(Failure { check, what: what.to_owned() })
+fn fail(check: Check, what: &str) -> Result<(), RunError> {
+    Err(RunError { check, what: what.to_owned() })
 }
 
 #[test]

@@ -18,7 +18,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::ids::{ClusterId, MemberId};
-use datadir::{DataDir, DroppedRows, Failure, Fence, Repair};
+use datadir::{DataDir, DroppedRows, Fence, RecoveryFailure, Repair};
 use go_flags::progress::Step;
 use repair::{
     reports::{Activity, MemberReport},
@@ -295,7 +295,7 @@ fn apply(
     }
 
     // The survivor is running, and carries out the order itself.
-    dir.remove::<Failure>()?;
+    dir.remove::<RecoveryFailure>()?;
     dir.write(order)?;
     drop(member);
     println!("Waiting for member {} to restart and copy its backend.", order.survivor.id);
@@ -334,7 +334,7 @@ fn verify(
     // The member holds the data dir while it works.
     let owner = dir.act_as_owner()?;
     drop((dir.hold()?, step));
-    if let Some(Failure(why)) = dir.read()? {
+    if let Some(RecoveryFailure(why)) = dir.read()? {
         bail!("{why}; the member's data was not changed");
     }
     ensure!(

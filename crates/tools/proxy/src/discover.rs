@@ -8,20 +8,20 @@ use client::{
 };
 use go_flags::flag::Flags;
 
-use crate::{flags::non_empty, report::Failure};
+use crate::{flags::non_empty, report::ProxyError};
 
 /// How long an endpoint may take to accept a connection.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the members that `--discovery-srv` lists, if it is set. `ca_flag` names the CA file.
-pub(crate) async fn discover(flags: &Flags, ca_flag: &str) -> Result<Vec<Found>, Failure> {
+pub(crate) async fn discover(flags: &Flags, ca_flag: &str) -> Result<Vec<Found>, ProxyError> {
     let domain = flags.text("discovery-srv");
     if domain.is_empty() {
         return Ok(Vec::new());
     }
-    let resolver = Resolver::of_system().map_err(Failure::of)?;
+    let resolver = Resolver::of_system().map_err(ProxyError::of)?;
     let found = endpoints(&resolver, domain, flags.text("discovery-srv-name")).await;
-    let found = found.map_err(Failure::of)?;
+    let found = found.map_err(ProxyError::of)?;
 
     tracing::info!("srv-server" = domain, endpoints = %listed(&found), "discovered cluster from SRV");
     if flags.bool("insecure-discovery") {
@@ -33,7 +33,7 @@ pub(crate) async fn discover(flags: &Flags, ca_flag: &str) -> Result<Vec<Found>,
             server_name: Some(domain.to_owned()),
             ..tls::ClientOptions::default()
         };
-        tls::Connector::new(options).map_err(Failure::of)?;
+        tls::Connector::new(options).map_err(ProxyError::of)?;
     }
     tracing::info!(
         "srv-server" = domain,

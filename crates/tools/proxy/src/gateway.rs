@@ -23,7 +23,7 @@ use tokio::{
 use crate::{
     discover::discover,
     hosts,
-    report::{Failure, notify_ready},
+    report::{ProxyError, notify_ready},
     stop::{self, Stop},
 };
 
@@ -64,7 +64,7 @@ pub(crate) const FLAGS: &[Flag] = &[
 ];
 
 /// Runs the gateway until it is stopped or fails.
-pub(crate) fn start(flags: &Flags) -> Result<(), Failure> {
+pub(crate) fn start(flags: &Flags) -> Result<(), ProxyError> {
     logging::Logger::stderr().install();
     let args: Vec<String> =
         std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
@@ -72,7 +72,7 @@ pub(crate) fn start(flags: &Flags) -> Result<(), Failure> {
     stop::block_on(run(flags))
 }
 
-async fn run(flags: &Flags) -> Result<(), Failure> {
+async fn run(flags: &Flags) -> Result<(), ProxyError> {
     let found = discover(flags, "trusted-ca-file").await?;
     let remotes = match found.is_empty() {
         true => parse_endpoints(flags.list("endpoints"))?,
@@ -81,10 +81,10 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     let address = flags.text("listen-addr");
     check(address, &remotes).await?;
     if remotes.is_empty() {
-        return Err(Failure::Out("no endpoints found\n".to_owned()));
+        return Err(ProxyError::Out("no endpoints found\n".to_owned()));
     }
     let listener =
-        tls::listen(address, tls::ListenOptions::default()).await.map_err(Failure::of)?;
+        tls::listen(address, tls::ListenOptions::default()).await.map_err(ProxyError::of)?;
     let retry = match flags.signed_duration("retry-delay") {
         zero if zero.is_zero() => DEFAULT_RETRY,
         delay => delay.to_std().max(MIN_RETRY),
@@ -100,14 +100,14 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
 
 /// Parses `--endpoints` into members of equal priority. The scheme is ignored, and a missing host
 /// means localhost.
-fn parse_endpoints(endpoints: &[String]) -> Result<Vec<Remote>, Failure> {
+fn parse_endpoints(endpoints: &[String]) -> Result<Vec<Remote>, ProxyError> {
     let parse = |endpoint: &String| {
         let address = match endpoint.split_once("://") {
             Some((_, rest)) => rest.split(['/', '?', '#']).next().unwrap_or(rest),
             None => endpoint,
         };
         let (host, port) = hosts::split(address)
-            .ok_or_else(|| Failure::Out(format!("error parsing endpoint {address:?}")))?;
+            .ok_or_else(|| ProxyError::Out(format!("error parsing endpoint {address:?}")))?;
         let host = if host.is_empty() { "localhost" } else { host };
         let digits = port.len() - port.trim_start_matches(|c: char| c.is_ascii_digit()).len();
         Ok(Remote::at(host, port[..digits].parse().unwrap_or(0)))
@@ -116,22 +116,22 @@ fn parse_endpoints(endpoints: &[String]) -> Result<Vec<Remote>, Failure> {
 }
 
 /// Rejects an endpoint that is the gateway itself, which would connect to itself in a loop.
-async fn check(listen: &str, remotes: &[Remote]) -> Result<(), Failure> {
+async fn check(listen: &str, remotes: &[Remote]) -> Result<(), ProxyError> {
     let (host, port) = hosts::split(listen)
-        .ok_or_else(|| Failure::Out(format!("failed to validate listen address: {listen}\n")))?;
+        .ok_or_else(|| ProxyError::Out(format!("failed to validate listen address: {listen}\n")))?;
     let own = hosts::look_up(host)
         .await
-        .map_err(|_| Failure::Out(format!("failed to resolve listen host: {host}\n")))?;
+        .map_err(|_| ProxyError::Out(format!("failed to resolve listen host: {host}\n")))?;
     for remote in remotes {
         let target = &remote.record.target;
         let theirs = hosts::look_up(target)
             .await
-            .map_err(|_| Failure::Out(format!("failed to resolve endpoint host: {target}\n")))?;
+            .map_err(|_| ProxyError::Out(format!("failed to resolve endpoint host: {target}\n")))?;
         if remote.record.port.to_string() != port {
             continue;
         }
         if let Some(same) = theirs.intersection(&own).next() {
-            return Err(Failure::Out(format!(
+            return Err(ProxyError::Out(format!(
                 "SRV or endpoint ({target}:{port}->{same}:{port}) should not resolve to the \
                  gateway listen addr ({listen})\n"
             )));

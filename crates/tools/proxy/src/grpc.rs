@@ -39,7 +39,7 @@ use upstream::Upstream;
 
 use crate::{
     discover::discover,
-    report::{Failure, notify_ready},
+    report::{ProxyError, notify_ready},
     stop,
 };
 
@@ -49,13 +49,13 @@ pub(crate) use options::FLAGS;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the proxy until it is stopped or fails.
-pub(crate) fn start(flags: &Flags) -> Result<(), Failure> {
+pub(crate) fn start(flags: &Flags) -> Result<(), ProxyError> {
     let options = Options::read(flags)?;
-    logging::Logger::open(&options.log()).map_err(Failure::of)?.install();
+    logging::Logger::open(&options.log()).map_err(ProxyError::of)?.install();
     stop::block_on(run(flags, &options))
 }
 
-async fn run(flags: &Flags, options: &Options) -> Result<(), Failure> {
+async fn run(flags: &Flags, options: &Options) -> Result<(), ProxyError> {
     let server_tls = security::ServerTls::open(options)?;
     let listener = Listener::bind(&options.listen_addr, server_tls.acceptor.clone()).await?;
     tracing::info!(address = options.listen_addr, "listening for gRPC proxy client requests");
@@ -90,7 +90,7 @@ async fn run(flags: &Flags, options: &Options) -> Result<(), Failure> {
     .await
 }
 
-async fn connect(flags: &Flags, options: &Options) -> Result<Client, Failure> {
+async fn connect(flags: &Flags, options: &Options) -> Result<Client, ProxyError> {
     let found = discover(flags, "cacert").await?;
     let endpoints: Vec<String> = match found.is_empty() {
         true => options.endpoints.clone(),
@@ -106,7 +106,7 @@ async fn connect(flags: &Flags, options: &Options) -> Result<Client, Failure> {
         tls: security::to_cluster(options)?,
         ..client::config::Config::new(endpoints)
     };
-    Client::new(settings).await.map_err(Failure::of)
+    Client::new(settings).await.map_err(ProxyError::of)
 }
 
 /// Learns the current revision with a linearizable read, so that no later response is older.

@@ -19,7 +19,7 @@ use go_flags::flag::{Flag, Flags};
 
 use crate::{
     flags::{parse, usage},
-    report::Failure,
+    report::ProxyError,
 };
 
 /// A subcommand that is run as `etcd NAME start`.
@@ -27,7 +27,7 @@ struct Program {
     name: &'static str,
     about: &'static str,
     flags: &'static [Flag],
-    start: fn(&Flags) -> Result<(), Failure>,
+    start: fn(&Flags) -> Result<(), ProxyError>,
 }
 
 const PROGRAMS: &[Program] = &[
@@ -92,11 +92,11 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
                 return ExitCode::SUCCESS;
             };
             match failure {
-                Failure::Out(text) => {
+                ProxyError::Out(text) => {
                     logging::written();
                     print!("{text}");
                 }
-                Failure::Err(text) => logging::last_words(&text),
+                ProxyError::Err(text) => logging::last_words(&text),
             }
             ExitCode::FAILURE
         }

@@ -2,17 +2,17 @@
 
 /// The complete text that is printed when a proxy fails, which is etcd's wherever that is known.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum ProxyError {
     /// For standard output.
     Out(String),
     /// For standard error.
     Err(String),
 }
 
-impl Failure {
+impl ProxyError {
     /// Creates a failure that prints `error` as a line on standard error.
-    pub(crate) fn of(error: impl std::fmt::Display) -> Failure {
-        Failure::Err(format!("{error}\n"))
+    pub(crate) fn of(error: impl std::fmt::Display) -> ProxyError {
+        ProxyError::Err(format!("{error}\n"))
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::{
     sync::watch,
 };
 
-use crate::report::Failure;
+use crate::report::ProxyError;
 
 /// How long connections may finish their requests, as at a member.
 const DRAIN: Duration = Duration::from_secs(7);
@@ -23,12 +23,12 @@ impl Stop {
 }
 
 /// Accepts connections until a signal arrives or `accept` fails, and then drains them.
-pub(crate) async fn serve(accept: impl AsyncFnOnce(Stop) -> io::Error) -> Result<(), Failure> {
-    let mut terminate = signal(SignalKind::terminate()).map_err(Failure::of)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::of)?;
+pub(crate) async fn serve(accept: impl AsyncFnOnce(Stop) -> io::Error) -> Result<(), ProxyError> {
+    let mut terminate = signal(SignalKind::terminate()).map_err(ProxyError::of)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(ProxyError::of)?;
     let (stopping, stop) = watch::channel(false);
     let name = tokio::select! {
-        error = accept(Stop(stop)) => return Err(Failure::of(error)),
+        error = accept(Stop(stop)) => return Err(ProxyError::of(error)),
         _ = terminate.recv() => "terminated",
         _ = interrupt.recv() => "interrupt",
     };
@@ -40,9 +40,11 @@ pub(crate) async fn serve(accept: impl AsyncFnOnce(Stop) -> io::Error) -> Result
 }
 
 /// Runs a proxy on a runtime of its own.
-pub(crate) fn block_on(proxy: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+pub(crate) fn block_on(
+    proxy: impl Future<Output = Result<(), ProxyError>>,
+) -> Result<(), ProxyError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(Failure::of)?;
+    let runtime = runtime.map_err(ProxyError::of)?;
     let result = runtime.block_on(proxy);
     // A DNS lookup can take half a minute.
     runtime.shutdown_background();

@@ -11,7 +11,7 @@ use crate::{
     options::Options,
     place::{Place, Provider},
     progress::Progress,
-    requests::{Client, Failure, Trust, collect},
+    requests::{Client, SendError, Trust, collect},
 };
 
 /// The most that a request may stall, and for how long it is retried. A failure is thus reported
@@ -25,7 +25,7 @@ pub(crate) struct Access {
     pub(super) trust: Trust,
     timeout: Duration,
     /// Why the last file or request failed. Most providers drop the cause from their errors.
-    cause: Arc<Mutex<Option<Failure>>>,
+    cause: Arc<Mutex<Option<SendError>>>,
 }
 
 impl Access {
@@ -49,26 +49,26 @@ impl Access {
     pub(super) async fn ask<P: ProvideCredential>(
         &self,
         provider: &P,
-    ) -> Result<P::Credential, Failure> {
+    ) -> Result<P::Credential, SendError> {
         let result = provider.provide_credential(&self.context()).await;
         let why = match result {
             Ok(Some(credential)) => return Ok(credential),
             Ok(None) => "the token is empty".to_owned(),
             Err(error) => error.to_string(),
         };
-        Err(self.cause.lock().take().unwrap_or(Failure::Keys(why)))
+        Err(self.cause.lock().take().unwrap_or(SendError::Keys(why)))
     }
 
-    fn remember(&self, failure: Failure) -> reqsign_core::Error {
+    fn remember(&self, failure: SendError) -> reqsign_core::Error {
         let error = reqsign_core::Error::unexpected(failure.to_string());
         *self.cause.lock() = Some(failure);
         error
     }
 
-    async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
+    async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, SendError> {
         let is_encrypted = request.uri().scheme() == Some(&Scheme::HTTPS);
         let client = Client::new(&self.trust, is_encrypted, self.timeout);
-        let client = client.map_err(|error| Failure::Keys(error.to_string()))?;
+        let client = client.map_err(|error| SendError::Keys(error.to_string()))?;
         let response = client.persist(request.map(Into::into), self.timeout);
         let body = Progress::current().suspended(response).await?.into_body();
         let body = collect(body, KEYS_MAX_BYTES).await?;
@@ -91,8 +91,8 @@ impl FileRead for Access {
 }
 
 /// Reads a small text file. Errors never quote its contents.
-pub(super) fn read_file(path: &str) -> Result<String, Failure> {
-    let failed = |why: String| Failure::Keys(format!("failed to read credentials: {why}"));
+pub(super) fn read_file(path: &str) -> Result<String, SendError> {
+    let failed = |why: String| SendError::Keys(format!("failed to read credentials: {why}"));
     let refused = |verb, error| failed(go_text::error::file(verb, path.as_ref(), &error));
     let about = std::fs::metadata(path).map_err(|error| refused("open", error))?;
     if !about.is_file() || about.len() > KEYS_MAX_BYTES as u64 {

@@ -14,7 +14,7 @@ use super::{Access, Fresh, access::read_file, for_header, no_instance_credential
 use crate::{
     options::Options,
     place::{Given, Place},
-    requests::Failure,
+    requests::SendError,
     setup_error::SetupError,
 };
 
@@ -96,7 +96,7 @@ pub(crate) fn find(place: &Place, region: &str, options: &Options) -> Result<Sou
 impl super::Source for Source {
     type Keys = AwsCredential;
 
-    async fn fetch(&self, access: &Access) -> Result<Fresh<AwsCredential>, Failure> {
+    async fn fetch(&self, access: &Access) -> Result<Fresh<AwsCredential>, SendError> {
         let keys = match self {
             Source::Variables => access.ask(&Variables::new()).await?,
             Source::File { file, sts } => file.credential(sts, access).await?,
@@ -110,11 +110,11 @@ impl super::Source for Source {
                 }
                 let text = format!("failed to get credentials from the container endpoint {url}");
                 let keys = access.ask(&provider).await;
-                keys.map_err(|why| Failure::Keys(format!("{text}: {why}")))?
+                keys.map_err(|why| SendError::Keys(format!("{text}: {why}")))?
             }
             Source::Instance { url } => {
                 access.ask(&Instance::new().with_endpoint(url)).await.map_err(|why| {
-                    let advice = if let Failure::Stalled(_) = why { HOP_ADVICE } else { ADVICE };
+                    let advice = if let SendError::Stalled(_) = why { HOP_ADVICE } else { ADVICE };
                     no_instance_credentials(url, &why, advice)
                 })?
             }
@@ -141,7 +141,7 @@ impl File {
 
     /// Reads the profile, if it configures credentials in any way. Its section may also be named as
     /// in `~/.aws/config`.
-    fn read(&self, access: &Access) -> Result<Option<Profile>, Failure> {
+    fn read(&self, access: &Access) -> Result<Option<Profile>, SendError> {
         const METHODS: [&str; 5] =
             ["aws_access_key_id", "role_arn", "credential_process", "sso_session", "sso_start_url"];
         let File { path, profile } = self;
@@ -150,7 +150,7 @@ impl File {
         let files = SharedConfig::new().with_credentials_file(path).with_config_file(path);
         let profile = files.with_profile(profile).load(&access.context()).now_or_never();
         let profile = profile.expect("files are read without waiting");
-        let profile = profile.map_err(|why| Failure::Keys(format!("{path}: {why}")))?;
+        let profile = profile.map_err(|why| SendError::Keys(format!("{path}: {why}")))?;
         Ok(METHODS.iter().any(|name| profile.get(name).is_some()).then_some(profile))
     }
 
@@ -158,9 +158,9 @@ impl File {
         matches!(self.read(access), Ok(None))
     }
 
-    async fn credential(&self, sts: &str, access: &Access) -> Result<Credential, Failure> {
+    async fn credential(&self, sts: &str, access: &Access) -> Result<Credential, SendError> {
         let File { path, profile: name } = self;
-        let missing = || Failure::Keys(format!("{path} has no profile {name} with credentials"));
+        let missing = || SendError::Keys(format!("{path} has no profile {name} with credentials"));
         let profile = self.read(access)?.ok_or_else(missing)?;
         let value = |name| profile.get(name).map(|value| value.trim_matches(['"', '\'']));
 
@@ -177,7 +177,7 @@ impl File {
         match web_identity(["web_identity_token_file", "role_arn", "role_session_name"].map(value))
         {
             Some(provider) => exchange(&provider, sts, access).await,
-            None => Err(Failure::Keys(format!(
+            None => Err(SendError::Keys(format!(
                 "profile {name} in {path} must set aws_access_key_id and aws_secret_access_key; \
                  other methods, such as sso and credential_process, are not supported"
             ))),
@@ -194,9 +194,9 @@ async fn exchange(
     provider: &WebIdentity,
     sts: &str,
     access: &Access,
-) -> Result<Credential, Failure> {
+) -> Result<Credential, SendError> {
     access.ask(&provider.clone().with_sts_endpoint(sts)).await.map_err(|why| {
-        Failure::Keys(format!(
+        SendError::Keys(format!(
             "failed to exchange the web identity token for credentials at {sts}: {why}; check \
              AWS_ROLE_ARN and the role's trust policy"
         ))

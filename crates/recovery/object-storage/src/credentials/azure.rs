@@ -13,7 +13,7 @@ use super::{Access, Fresh, access::read_file, for_header, no_instance_credential
 use crate::{
     options::Options,
     place::{Given, Place},
-    requests::Failure,
+    requests::SendError,
     setup_error::SetupError,
 };
 
@@ -97,9 +97,9 @@ impl Source {
 impl super::Source for Source {
     type Keys = AzureCredential;
 
-    async fn fetch(&self, access: &Access) -> Result<Fresh<AzureCredential>, Failure> {
+    async fn fetch(&self, access: &Access) -> Result<Fresh<AzureCredential>, SendError> {
         let refused = |why| {
-            Failure::Keys(format!(
+            SendError::Keys(format!(
                 "failed to get credentials from Microsoft Entra ID: {why}; check AZURE_CLIENT_ID, \
                  AZURE_TENANT_ID and the credentials that the application trusts"
             ))
@@ -125,7 +125,7 @@ impl super::Source for Source {
     }
 }
 
-async fn instance_token(url: &str, mut access: Access) -> Result<Credential, Failure> {
+async fn instance_token(url: &str, mut access: Access) -> Result<Credential, SendError> {
     // On a machine with several identities, the variable selects one. Together with a secret or a
     // token file, it names an application instead.
     if application(access.options()).is_some() {
@@ -150,17 +150,17 @@ fn bare(text: &str) -> &str {
 
 /// Parses an account key in Base64, a SAS token or its URL, or a connection string that contains a
 /// key or a token.
-fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
+fn credential(text: &str, what: &str) -> Result<AzureCredential, SendError> {
     let is_repeated = |name: &str| text.to_ascii_lowercase().matches(name).count() > 1;
     if is_repeated("accountkey=") || is_repeated("sharedaccesssignature=") {
-        return Err(Failure::Keys(format!(
+        return Err(SendError::Keys(format!(
             "{what} holds several connection strings; keep only one"
         )));
     }
     let secret = setting(text, "AccountKey").or(setting(text, "SharedAccessSignature"));
     let text = for_header(bare(secret.unwrap_or(text)), what)?;
     let bad = || {
-        Failure::Keys(format!(
+        SendError::Keys(format!(
             "{what} is not a valid storage account key, SAS token or connection string"
         ))
     };

@@ -9,7 +9,7 @@ use super::{Access, Fresh, access::read_file, for_header, no_instance_credential
 use crate::{
     options::Options,
     place::{Given, Place},
-    requests::{Client, Failure},
+    requests::{Client, SendError},
     setup_error::SetupError,
 };
 
@@ -54,7 +54,7 @@ pub(crate) fn find(
 impl super::Source for Source {
     type Keys = GcpCredential;
 
-    async fn fetch(&self, access: &Access) -> Result<Fresh<GcpCredential>, Failure> {
+    async fn fetch(&self, access: &Access) -> Result<Fresh<GcpCredential>, SendError> {
         let credential = match self {
             Source::File { path, client } => {
                 let text = read_file(path)?;
@@ -63,7 +63,7 @@ impl super::Source for Source {
                     return sign(path, text, client).await;
                 }
                 exchange(&account, access).await.map_err(|why| {
-                    Failure::Keys(format!("cannot use the external account {path}: {why}"))
+                    SendError::Keys(format!("cannot use the external account {path}: {why}"))
                 })?
             }
             Source::Instance { host } => {
@@ -80,9 +80,9 @@ impl super::Source for Source {
 }
 
 /// Signs a token with a service account key. `reqsign` has no cryptography of its own for that.
-async fn sign(path: &str, key: String, client: &Client) -> Result<Fresh<GcpCredential>, Failure> {
+async fn sign(path: &str, key: String, client: &Client) -> Result<Fresh<GcpCredential>, SendError> {
     // The library's error may quote the file.
-    let invalid = |_| Failure::Keys(format!("{path} is not a valid service account key file"));
+    let invalid = |_| SendError::Keys(format!("{path} is not a valid service account key file"));
     let store = GoogleCloudStorageBuilder::new()
         .with_bucket_name("none")
         .with_service_account_key(key)
@@ -94,12 +94,15 @@ async fn sign(path: &str, key: String, client: &Client) -> Result<Fresh<GcpCrede
 }
 
 /// Exchanges the token of another identity provider, as an `external_account` file describes.
-async fn exchange(account: &Value, access: &Access) -> Result<reqsign_google::Credential, Failure> {
+async fn exchange(
+    account: &Value,
+    access: &Access,
+) -> Result<reqsign_google::Credential, SendError> {
     let has = |name| !account["credential_source"][name].is_null();
     if has("environment_id") || !(has("file") || has("url")) {
         let text = "credential_source must name a file or a URL; AWS, executable and certificate \
                     sources are not supported";
-        return Err(Failure::Keys(text.to_owned()));
+        return Err(SendError::Keys(text.to_owned()));
     }
     access.ask(&StaticCredentialProvider::new(account.to_string())).await
 }

@@ -28,7 +28,7 @@ use tokio::{sync::Mutex, time::Instant};
 use crate::{
     options::Options,
     place::{Given, Place},
-    requests::Failure,
+    requests::SendError,
 };
 use access::Access;
 
@@ -44,7 +44,7 @@ pub(crate) trait Source: Send + Sync + 'static {
     fn fetch(
         &self,
         access: &Access,
-    ) -> impl Future<Output = Result<Fresh<Self::Keys>, Failure>> + Send;
+    ) -> impl Future<Output = Result<Fresh<Self::Keys>, SendError>> + Send;
 }
 
 pub(crate) struct Fresh<T> {
@@ -104,7 +104,7 @@ impl<S: Source> CredentialProvider for Keys<S> {
 
         let now = Instant::now();
         let Some(old) = kept.as_mut().filter(|old| old.end.is_none_or(|end| now < end)) else {
-            let source = Box::new(Failure::Keys(failure.to_string()));
+            let source = Box::new(SendError::Keys(failure.to_string()));
             return Err(object_store::Error::Generic { store: "keys", source });
         };
         let again = now + INTERVAL;
@@ -121,18 +121,18 @@ fn metadata(place: &Place, options: &Options, variable: &str, usual: &str) -> Op
     Some(address.trim_end_matches('/').to_owned())
 }
 
-fn no_instance_credentials(address: &str, why: &Failure, advice: &str) -> Failure {
-    Failure::Keys(format!(
+fn no_instance_credentials(address: &str, why: &SendError, advice: &str) -> SendError {
+    SendError::Keys(format!(
         "no credentials are configured, and the instance metadata service at {address} provided \
          none ({why}); {advice}"
     ))
 }
 
 /// Trims a text and checks that it is a valid header value. The library panics on one that is not.
-fn for_header(text: &str, what: &str) -> Result<String, Failure> {
+fn for_header(text: &str, what: &str) -> Result<String, SendError> {
     let text = text.trim();
     match !text.is_empty() && text.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
         true => Ok(text.to_owned()),
-        false => Err(Failure::Keys(format!("{what} is empty or contains invalid characters"))),
+        false => Err(SendError::Keys(format!("{what} is empty or contains invalid characters"))),
     }
 }

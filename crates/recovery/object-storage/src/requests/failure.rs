@@ -16,7 +16,7 @@ const TEXT_MAX_BYTES: usize = 64 << 10;
 /// Why a request failed. It is the innermost source of the library's error.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) enum Failure {
+pub(crate) enum SendError {
     /// The server responded with an error.
     Refused(Refusal),
     /// There was no connection.
@@ -34,25 +34,25 @@ pub(crate) enum Failure {
     Keys(String),
 }
 
-impl From<hyper::Error> for Failure {
-    fn from(error: hyper::Error) -> Failure {
+impl From<hyper::Error> for SendError {
+    fn from(error: hyper::Error) -> SendError {
         let reason = error.source().unwrap_or(&error);
-        Failure::Cut(format!("the connection was interrupted: {reason}"))
+        SendError::Cut(format!("the connection was interrupted: {reason}"))
     }
 }
 
-impl Failure {
+impl SendError {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Failure::Refused(refusal) => refusal.is_transient(),
-            Failure::Cut(_) | Failure::Unreached(_) | Failure::Stalled(_) => true,
-            Failure::Certificate(_) | Failure::Invalid(_) | Failure::Keys(_) => false,
+            SendError::Refused(refusal) => refusal.is_transient(),
+            SendError::Cut(_) | SendError::Unreached(_) | SendError::Stalled(_) => true,
+            SendError::Certificate(_) | SendError::Invalid(_) | SendError::Keys(_) => false,
         }
     }
 }
 
-impl From<Failure> for HttpError {
-    fn from(failure: Failure) -> HttpError {
+impl From<SendError> for HttpError {
+    fn from(failure: SendError) -> HttpError {
         HttpError::new(HttpErrorKind::Unknown, failure)
     }
 }

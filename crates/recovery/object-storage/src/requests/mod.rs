@@ -1,7 +1,7 @@
 //! HTTP for object storage. `object_store` builds and signs the requests, and this module sends
 //! them over pooled connections from the `tls` crate.
 //!
-//! Every error response becomes a [`Failure`] here, so that errors are explained in one place. All
+//! Every error response becomes a [`SendError`] here, so that errors are explained in one place. All
 //! responses other than objects have a size limit.
 
 mod clock;
@@ -43,7 +43,7 @@ use crate::{
     setup_error::SetupError,
 };
 pub(crate) use clock::ServerClock;
-pub(crate) use failure::{Failure, Refusal};
+pub(crate) use failure::{Refusal, SendError};
 use pool::{Origin, Pool};
 pub(crate) use retry::pause;
 
@@ -139,7 +139,7 @@ impl Client {
     }
 
     /// Sends a request. An error response is a failure.
-    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, SendError> {
         let guarded =
             self.inner.guards_completion.load(Ordering::Relaxed) && completes_upload(&request);
         if !guarded {
@@ -149,7 +149,7 @@ impl Client {
         let mut request = request;
         request.headers_mut().insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
         match self.exchange(request).await {
-            Err(Failure::Refused(refusal)) if refusal.lacks_conditions() => {
+            Err(SendError::Refused(refusal)) if refusal.lacks_conditions() => {
                 self.inner.guards_completion.store(false, Ordering::Relaxed);
                 self.exchange(plain).await
             }
@@ -157,7 +157,7 @@ impl Client {
         }
     }
 
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, SendError> {
         let is_completion = completes_upload(&request);
         let (origin, request) = address(request)?;
         let uri = request.uri().clone();
@@ -172,7 +172,7 @@ impl Client {
         }
         let body = pool::ResponseBody::new(body, connection);
         if !head.status.is_success() {
-            return Err(Failure::Refused(Refusal::read(&uri, &head, body).await));
+            return Err(SendError::Refused(Refusal::read(&uri, &head, body).await));
         }
 
         let mut body = HttpResponseBody::new(body);
@@ -190,7 +190,7 @@ impl Client {
                     .then(|| Refusal::new(head.status, &head.headers, &text)),
             };
             if let Some(refusal) = refusal {
-                return Err(Failure::Refused(refusal));
+                return Err(SendError::Refused(refusal));
             }
             body = outcome.into();
         }
@@ -198,9 +198,11 @@ impl Client {
     }
 }
 
-pub(crate) async fn collect(body: HttpResponseBody, limit: usize) -> Result<Bytes, Failure> {
+pub(crate) async fn collect(body: HttpResponseBody, limit: usize) -> Result<Bytes, SendError> {
     let body = Limited::new(body, limit).collect().await;
-    Ok(body.map_err(|error| Failure::Cut(format!("cannot read the response: {error}")))?.to_bytes())
+    Ok(body
+        .map_err(|error| SendError::Cut(format!("cannot read the response: {error}")))?
+        .to_bytes())
 }
 
 #[async_trait]
@@ -218,11 +220,13 @@ impl HttpConnector for Client {
 }
 
 /// Splits a request into its destination and its form on the wire.
-fn address(mut request: HttpRequest) -> Result<(Origin, http::Request<HttpRequestBody>), Failure> {
+fn address(
+    mut request: HttpRequest,
+) -> Result<(Origin, http::Request<HttpRequestBody>), SendError> {
     let (origin, host) = Origin::of(request.uri())?;
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let path = Uri::try_from(path)
-        .map_err(|error| Failure::Unreached(format!("invalid request path: {error}")))?;
+        .map_err(|error| SendError::Unreached(format!("invalid request path: {error}")))?;
     *request.uri_mut() = path;
     let headers = request.headers_mut();
     headers.insert(HOST, host);

@@ -8,7 +8,7 @@ use http::Uri;
 use object_store::path::Path;
 use quick_xml::{Reader, escape::unescape, events::Event};
 
-use super::Failure;
+use super::SendError;
 
 /// The size limit of a page. A thousand names of a thousand bytes take a tenth of it.
 pub(super) const MAX_BYTES: usize = 16 << 20;
@@ -33,7 +33,7 @@ impl Listing {
 
     /// Removes the entries with unusable names. Fails if the page is truncated, or lacks a required
     /// continuation token.
-    pub(super) fn check(&self, page: &[u8]) -> Result<Vec<u8>, Failure> {
+    pub(super) fn check(&self, page: &[u8]) -> Result<Vec<u8>, SendError> {
         // The name of a foreign object may be anything, and must not hide ours.
         let page = String::from_utf8_lossy(page);
         let mut reader = Reader::from_str(&page);
@@ -64,7 +64,7 @@ impl Listing {
                     return Err(invalid("the response is not a listing of objects"));
                 }
                 Ok(Event::Eof) | Err(_) => {
-                    return Err(Failure::Cut("a page of the listing is incomplete".to_owned()));
+                    return Err(SendError::Cut("a page of the listing is incomplete".to_owned()));
                 }
                 Ok(_) => continue,
             };
@@ -100,7 +100,7 @@ impl Listing {
     }
 
     /// Fails if the token of the next page would not lead to the rest of the listing.
-    fn check_continuation(&self, has_more: bool, next: Option<String>) -> Result<(), Failure> {
+    fn check_continuation(&self, has_more: bool, next: Option<String>) -> Result<(), SendError> {
         if has_more && next.is_none() {
             return Err(invalid(
                 "the listing is incomplete, because the server truncated it without a continuation \
@@ -133,6 +133,6 @@ fn text(contents: &str) -> Option<String> {
     Some(unescape(contents).ok()?.into_owned())
 }
 
-fn invalid(why: &str) -> Failure {
-    Failure::Invalid(why.to_owned())
+fn invalid(why: &str) -> SendError {
+    SendError::Invalid(why.to_owned())
 }

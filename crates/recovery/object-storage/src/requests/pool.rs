@@ -13,7 +13,7 @@ use http_stack::base::{Connection, Sender};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use object_store::client::{HttpError, HttpErrorKind, HttpRequestBody};
 
-use crate::{progress::Progress, requests::Failure};
+use crate::{progress::Progress, requests::SendError};
 
 /// The number of bytes of an upload that a connection is given at once.
 const PIECE_BYTES: usize = 64 << 10;
@@ -27,7 +27,7 @@ pub(super) struct Origin {
 
 impl Origin {
     /// Returns the origin of an absolute URI, and the value of its `Host` header.
-    pub(super) fn of(uri: &Uri) -> Result<(Origin, HeaderValue), Failure> {
+    pub(super) fn of(uri: &Uri) -> Result<(Origin, HeaderValue), SendError> {
         let (scheme, usual) = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTPS => (tls::Scheme::Tls, 443),
             _ => (tls::Scheme::Plain, 80),
@@ -37,7 +37,7 @@ impl Origin {
         let port = uri.port_u16().unwrap_or(usual);
         let name = if port == usual { host.clone() } else { format!("{host}:{port}") };
         let name = HeaderValue::try_from(name)
-            .map_err(|_| Failure::Unreached(format!("{host:?} is not a valid host name")))?;
+            .map_err(|_| SendError::Unreached(format!("{host:?} is not a valid host name")))?;
         Ok((Origin { scheme, host, port }, name))
     }
 }
@@ -61,20 +61,20 @@ impl Pool {
         &self,
         origin: &Origin,
         request: http::Request<HttpRequestBody>,
-    ) -> Result<(Response<Incoming>, Busy), Failure> {
+    ) -> Result<(Response<Incoming>, Busy), SendError> {
         let progress = Progress::current();
         let request =
             request.map(|body| Pieces { body, rest: Bytes::new(), progress }.boxed_unsync());
         self.idle.send(origin, request, self.open(origin)).await
     }
 
-    async fn open(&self, origin: &Origin) -> Result<Sender, Failure> {
+    async fn open(&self, origin: &Origin) -> Result<Sender, SendError> {
         let Origin { scheme, host, port } = origin;
         let proxy = self.proxy.as_ref().filter(|_| *scheme == tls::Scheme::Tls);
         let stream = self.connector.connect_via(proxy, *scheme, host, *port).await;
         let stream = stream.map_err(|error| match error {
-            tls::Error::Handshake(_) => Failure::Certificate(error.to_string()),
-            error => Failure::Unreached(error.to_string()),
+            tls::Error::Handshake(_) => SendError::Certificate(error.to_string()),
+            error => SendError::Unreached(error.to_string()),
         })?;
         Ok(Connection::over(Box::new(stream)).await?.spawn())
     }
@@ -149,7 +149,7 @@ impl Body for ResponseBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
-        let failed = |error| HttpError::new(HttpErrorKind::Interrupted, Failure::from(error));
+        let failed = |error| HttpError::new(HttpErrorKind::Interrupted, SendError::from(error));
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose().map_err(failed)?;
         Progress::current().report();
         self.release_at_end(frame.is_none());

@@ -9,7 +9,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use object_store::client::{HttpRequest, HttpResponse};
 use tokio::time::Instant;
 
-use super::{Client, Failure};
+use super::{Client, SendError};
 use crate::progress::unless_stalled;
 
 /// For how long a server that has never responded is retried. Its address is probably wrong, and
@@ -31,14 +31,14 @@ impl Client {
         &self,
         request: HttpRequest,
         limit: Duration,
-    ) -> Result<HttpResponse, Failure> {
+    ) -> Result<HttpResponse, SendError> {
         let signed = Instant::now();
         let mut first_failure = None;
         loop {
             let failure = match unless_stalled(limit, self.send(request.clone())).await {
                 Some(Ok(response)) => return Ok(response),
                 Some(Err(failure)) => failure,
-                None => Failure::Stalled(limit),
+                None => SendError::Stalled(limit),
             };
 
             let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
@@ -50,11 +50,11 @@ impl Client {
     }
 
     /// For how long a request that fails in this way is retried.
-    fn patience(&self, failure: &Failure) -> Duration {
+    fn patience(&self, failure: &SendError) -> Duration {
         let has_responded = self.inner.has_responded.load(Ordering::Relaxed);
         match failure {
             // The settings have worked, so the handshake was probably interrupted.
-            Failure::Certificate(_) if has_responded => self.timeout,
+            SendError::Certificate(_) if has_responded => self.timeout,
             _ if !failure.is_transient() => Duration::ZERO,
             _ if has_responded => self.timeout,
             _ => self.timeout.min(FIRST_CONTACT),

@@ -11,7 +11,7 @@ use tonic::body::Body;
 
 use crate::v2http::Form;
 use member_runtime::{
-    common::Failure,
+    common::RpcError,
     disk::space::{keeper, stalls},
     handle::Handle,
     telemetry::trace,
@@ -259,13 +259,13 @@ async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
             ..RangeRequest::default()
         };
         member.status.shared.store.range(&RangeQuery::from(&request))?;
-        Ok::<(), Failure>(())
+        Ok::<(), RpcError>(())
     };
 
     let traced = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
     let span = member.observers().tracer.own("range", trace::range(&traced));
     let read = trace::within(span, read).await;
-    read.map_err(|failure: Failure| failure.message().to_owned())
+    read.map_err(|failure: RpcError| failure.message().to_owned())
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use super::{
 };
 use member_runtime::{
     calls::{CALL_BYTES, Connection, Ends, Limit, Need},
-    common::Failure,
+    common::RpcError,
     handle::Handle,
 };
 
@@ -219,7 +219,7 @@ impl Application for Router {
 
     fn refused_stream(&self) {
         let text = "the connection has too many open streams";
-        self.connection.refuse(Limit::Streams, Failure::new(Code::Unavailable, text.into()));
+        self.connection.refuse(Limit::Streams, RpcError::new(Code::Unavailable, text.into()));
     }
 
     fn starting(&self) -> Option<Signal> {

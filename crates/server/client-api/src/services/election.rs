@@ -13,7 +13,7 @@ use api::{
     },
 };
 use bytes::Bytes;
-use member_runtime::{auth::Caller, common::Failure, handle::Handle};
+use member_runtime::{auth::Caller, common::RpcError, handle::Handle};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -97,11 +97,11 @@ pub(crate) async fn resign(
     Ok(ResignResponse { header: response.header })
 }
 
-fn not_leader() -> Failure {
+fn not_leader() -> RpcError {
     failure(Code::Unknown, "election: not leader")
 }
 
-fn missing_leader() -> Failure {
+fn missing_leader() -> RpcError {
     failure(Code::Unknown, "\"leader\" field must be provided")
 }
 

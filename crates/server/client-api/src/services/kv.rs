@@ -25,7 +25,7 @@ use bytes::Bytes;
 use member_runtime::{
     auth::Caller,
     calls::{self, CallRequest, ResponseSummary},
-    common::{Failure, Proposal},
+    common::{Proposal, RpcError},
     handle::Handle,
     reads::{Kvs, Read},
     telemetry::trace,
@@ -167,7 +167,7 @@ async fn complete(member: &Handle, applied: Applied) -> Result<Read<Applied>> {
     let Applied::Unfinished(unfinished) = applied else {
         return Ok(Read { result: applied, lists: None });
     };
-    Box::pin(finish(member, unfinished)).await.map_err(Failure::after_write)
+    Box::pin(finish(member, unfinished)).await.map_err(RpcError::after_write)
 }
 
 async fn finish(member: &Handle, unfinished: Box<Unfinished>) -> Result<Read<Applied>> {
@@ -196,7 +196,7 @@ pub(crate) async fn compact(
 
     // A request for an already compacted revision also waits, for the compaction that superseded
     // it.
-    let compacted = |failure: &Failure| failure.is(Error::Compacted);
+    let compacted = |failure: &RpcError| failure.is(Error::Compacted);
     if physical && outcome.as_ref().err().is_none_or(compacted) {
         let newest = member.status.shared.store.compact_revision();
         let awaited = if outcome.is_ok() { revision } else { newest };

@@ -1,7 +1,7 @@
 //! The gRPC services, with one module for each service and one function for each method.
 //!
 //! The table in `http/grpc/methods.rs` maps paths to these functions. A function validates its
-//! request, calls the member and fills in the response header. It fails with a [`Failure`], which
+//! request, calls the member and fills in the response header. It fails with a [`RpcError`], which
 //! the dispatcher converts to a gRPC status.
 
 pub(crate) mod auth;
@@ -25,9 +25,9 @@ use std::borrow::Cow;
 use api::error::Code;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use member_runtime::common::Failure;
+use member_runtime::common::RpcError;
 
-pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = RpcError> = std::result::Result<T, E>;
 
 /// A stream of requests or responses. It must not be polled after an error.
 pub(crate) type Messages<M> = BoxStream<'static, Result<M>>;
@@ -43,6 +43,6 @@ pub(crate) enum Part<M> {
 }
 
 /// Returns an error that is not in etcd's table (`api::error::Error`).
-pub(crate) fn failure(code: Code, text: impl Into<Cow<'static, str>>) -> Failure {
-    Failure::new(code, text.into())
+pub(crate) fn failure(code: Code, text: impl Into<Cow<'static, str>>) -> RpcError {
+    RpcError::new(code, text.into())
 }

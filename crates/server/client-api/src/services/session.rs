@@ -27,7 +27,8 @@ use apply::Permit;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use member_runtime::{
-    auth::Caller, common::Failure, handle::Handle, proposals::Receipt, reads::Pages, watchers::Item,
+    auth::Caller, common::RpcError, handle::Handle, proposals::Receipt, reads::Pages,
+    watchers::Item,
 };
 use tokio::time::timeout;
 use watch::{
@@ -158,7 +159,7 @@ impl Session {
 
 /// As in etcd, the error of an inner call reaches the client with its text but with the code
 /// Unknown. A stop keeps its code, which makes clients try another member.
-fn as_unknown(error: Failure) -> Failure {
+fn as_unknown(error: RpcError) -> RpcError {
     if error.is(Error::Stopped) {
         return error;
     }

@@ -18,7 +18,7 @@ use auth::Identity;
 use member_runtime::{
     auth::Caller,
     calls::{self, CallKind, Connection, Ends, Limit, Record},
-    common::{BadInput, Failure},
+    common::{BadInput, RpcError},
     handle::Handle,
 };
 
@@ -134,7 +134,7 @@ impl CheckedPart {
     }
 
     /// Reports the current call if only the other part of its transaction was refused.
-    pub(super) async fn check(&self, member: &Handle, caller: &Caller, failure: &Failure) {
+    pub(super) async fn check(&self, member: &Handle, caller: &Caller, failure: &RpcError) {
         let Some(limit @ (StricterLogin | StricterPermission)) = limit_of(failure.message()) else {
             return;
         };

@@ -24,7 +24,7 @@ use api::{
 use futures_util::{Stream, StreamExt as _};
 use member_runtime::{
     auth::Caller,
-    common::Failure,
+    common::RpcError,
     handle::Handle,
     reads::Payer,
     telemetry::{
@@ -105,7 +105,7 @@ async fn serve_requests(
     account: WatchStream,
     redirect: Option<Arc<Redirect>>,
     permissions: &Permissions,
-) -> Failure {
+) -> RpcError {
     let member = &commands.member;
     let mut state = StreamState::new();
     let mut spans = Spans::default();
@@ -211,9 +211,9 @@ impl Spans {
 
 /// Returns the error that a refused watcher reports. Anything but these three becomes "permission
 /// denied".
-fn refusal_error(failure: Failure) -> Error {
+fn refusal_error(failure: RpcError) -> Error {
     let reported = [Error::InvalidAuthToken, Error::AuthOldRevision, Error::UserEmpty];
-    let found = reported.into_iter().find(|error| Failure::from(*error) == failure);
+    let found = reported.into_iter().find(|error| RpcError::from(*error) == failure);
     found.unwrap_or(Error::PermissionDenied)
 }
 
@@ -223,7 +223,7 @@ pub(crate) struct Responses {
     member: Handle,
     subscription: Subscription,
     /// Receives the error that closes the stream. It is `None` once it has resolved.
-    ended: Option<oneshot::Receiver<Failure>>,
+    ended: Option<oneshot::Receiver<RpcError>>,
     /// The remaining fragments of a response.
     fragments: VecDeque<WatchResponse>,
     payer: Payer,

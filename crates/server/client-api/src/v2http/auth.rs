@@ -94,7 +94,7 @@ impl V2 {
         serde_json::from_str(value).map_err(|error| {
             let message = format!("a stored v2 user or role is not valid JSON: {error}").into();
             let code = api::error::Code::Internal;
-            V2Failure::Member(member_runtime::common::Failure::new(code, message))
+            V2Failure::Member(member_runtime::common::RpcError::new(code, message))
         })
     }
 

@@ -6,7 +6,7 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{auth::Caller, common::Failure, operations::members};
+use member_runtime::{auth::Caller, common::RpcError, operations::members};
 use membership::Member;
 use serde::{Deserialize, Serialize};
 use tonic::body::Body;
@@ -152,7 +152,7 @@ fn no_content() -> Response<Body> {
     response
 }
 
-fn conflict_or_other(failure: &Failure) -> Response<Body> {
+fn conflict_or_other(failure: &RpcError) -> Response<Body> {
     match failure.is(Error::PeerUrlExist) {
         true => message(StatusCode::CONFLICT, "membership: peerURL exists"),
         false => internal_error(failure),

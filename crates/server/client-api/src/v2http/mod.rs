@@ -19,7 +19,7 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{common::Failure, handle::Handle};
+use member_runtime::{common::RpcError, handle::Handle};
 use tonic::body::Body;
 use v2store::text;
 
@@ -49,7 +49,7 @@ fn message(status: StatusCode, text: &str) -> Response<Body> {
 }
 
 /// Logs an error, and returns etcd's response, which hides its details from clients.
-fn internal_error(failure: &Failure) -> Response<Body> {
+fn internal_error(failure: &RpcError) -> Response<Body> {
     conditions::client_warning!("internal-server-error" = %failure.message(), "v2 response error");
     message(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")
 }

@@ -8,7 +8,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use member_runtime::{
     calls::{self, Limit},
-    common::Failure,
+    common::RpcError,
     handle::Handle,
     limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX},
 };
@@ -95,7 +95,7 @@ pub(super) fn begin(
         let index = store.index();
         if store.watchers() >= V2_WATCHERS_MAX {
             let text = format!("the v2 API has its maximum of {V2_WATCHERS_MAX} watchers");
-            let failure = Failure::new(api::error::Code::ResourceExhausted, text.into());
+            let failure = RpcError::new(api::error::Code::ResourceExhausted, text.into());
             calls::note(|call| call.connection.refuse(Limit::Other, failure));
             return Err(Error::new(Code::RaftInternal, "too many watchers", index));
         }

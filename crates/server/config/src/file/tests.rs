@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn load(text: &str) -> Result<Config, Failure> {
+fn load(text: &str) -> Result<Config, FlagError> {
     load_with_warnings(text.as_bytes()).map(|(config, _)| config)
 }
 
 /// Loads a file, and returns the configuration and the log lines.
-fn load_with_warnings(file: &[u8]) -> Result<(Config, Vec<String>), Failure> {
+fn load_with_warnings(file: &[u8]) -> Result<(Config, Vec<String>), FlagError> {
     let mut config = Config::default();
     let mut notices = Vec::new();
     read(file, &mut config, &mut notices)?;
@@ -194,7 +194,7 @@ fn sections_of_comments_and_quoted_values_are_fine() {
     let file = "client-transport-security:\ncert-file: c\npeer-transport-security:\ncert-file: p\n";
     let error = "invalid peer-transport-security (the section is empty; indent cert-file on line 4 and the \
          section's other keys)";
-    assert_eq!(load(file), Err(Failure::Invalid(error.to_string())));
+    assert_eq!(load(file), Err(FlagError::Invalid(error.to_string())));
     let config = load("peer-transport-security: {client-cert-auth: 'true', allowed-cn: x}");
     let peer = config.expect("a good file").peer_tls;
     assert!(peer.client_cert_auth && peer.allowed_cn == ["x"]);
@@ -407,18 +407,18 @@ fn type_errors_match_go_and_add_the_line_and_the_expected_format() {
             "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {error} \
              (line 1: expected {wanted})"
         );
-        assert_eq!(load(text), Err(Failure::Invalid(want)), "{text}");
+        assert_eq!(load(text), Err(FlagError::Invalid(want)), "{text}");
     }
     for (text, kind) in [("- a", "array"), ("abc", "string")] {
         let want = format!("cannot unmarshal {kind} into Go value of type embed.configYAML");
         match load(text) {
-            Err(Failure::Invalid(error)) => assert!(error.contains(&want), "{error}"),
+            Err(FlagError::Invalid(error)) => assert!(error.contains(&want), "{error}"),
             other => panic!("{other:?}"),
         }
     }
     // Keys are processed in byte order, not in the order of the file.
     match load("max-wals: x\nheartbeat-interval: x\n") {
-        Err(Failure::Invalid(error)) => assert!(error.contains("heartbeat"), "{error}"),
+        Err(FlagError::Invalid(error)) => assert!(error.contains("heartbeat"), "{error}"),
         other => panic!("{other:?}"),
     }
 }
@@ -430,9 +430,9 @@ fn other_errors_name_the_line() {
     for (key, name_in_error) in URL_KEYS {
         let text =
             format!("unexpected error setting up {name_in_error}: {scheme} (line 2, {key})\n");
-        assert_eq!(load(&format!("\n{key}: foo")), Err(Failure::Exit(1, text)));
+        assert_eq!(load(&format!("\n{key}: foo")), Err(FlagError::Exit(1, text)));
     }
-    let invalid = |text: &str| Err(Failure::Invalid(text.to_string()));
+    let invalid = |text: &str| Err(FlagError::Invalid(text.to_string()));
     assert_eq!(load("cors: foo"), invalid(&format!("invalid value of cors in line 1: {scheme}")));
     assert_eq!(load("feature-gates: Foo=true"), invalid("unrecognized feature gate: Foo"));
     for (text, line) in [
@@ -446,7 +446,7 @@ fn other_errors_name_the_line() {
         (&"[".repeat(5000), "line 1"),
     ] {
         match load(text) {
-            Err(Failure::Invalid(error)) => {
+            Err(FlagError::Invalid(error)) => {
                 let start = format!("error converting YAML to JSON: yaml: {line}");
                 assert!(error.starts_with(&start), "{text}: {error}");
             }

@@ -8,7 +8,7 @@ use api::{
 };
 use client::Client;
 use inspect::key_view::keyspace::Read;
-use member_runtime::common::Failure;
+use member_runtime::common::RpcError;
 use tokio::time::timeout;
 
 use crate::{query::Query, reply::ApiError, state::State, viewer::Viewer};
@@ -34,7 +34,7 @@ impl Call<'_> {
     /// Returns the user's client for calls that need a quorum. It fails at once without a leader.
     pub(crate) fn quorum(&self) -> Result<Client, ApiError> {
         match self.state.handle.progress().leader().0 {
-            0 => Err(Failure::from(Etcd::NoLeader).into()),
+            0 => Err(RpcError::from(Etcd::NoLeader).into()),
             _ => Ok(self.viewer.client.clone()),
         }
     }
@@ -56,9 +56,9 @@ impl Call<'_> {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let stopped = || ApiError::from(Failure::from(Etcd::Stopped));
+        let stopped = || ApiError::from(RpcError::from(Etcd::Stopped));
         let permit = timeout(DECODER_WAIT, self.state.decoders.clone().acquire_owned()).await;
-        let permit = permit.map_err(|_| Failure::from(Etcd::TooManyRequests))?;
+        let permit = permit.map_err(|_| RpcError::from(Etcd::TooManyRequests))?;
         let permit = permit.map_err(|_| stopped())?;
         let work = move || {
             // The work continues even if the browser disconnects, so it holds the permit.

@@ -7,7 +7,7 @@ use client::Code;
 use http::{StatusCode, header};
 use member_runtime::{
     calls::{Connection, Limit},
-    common::Failure,
+    common::RpcError,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -82,7 +82,7 @@ pub(crate) async fn login(
             format!("Too many failed attempts. Try again in {} seconds.", wait.as_secs() + 1);
         let text = "the console has delayed a login after too many failed attempts";
         connection
-            .refuse(Limit::Other, Failure::new(api::error::Code::ResourceExhausted, text.into()));
+            .refuse(Limit::Other, RpcError::new(api::error::Code::ResourceExhausted, text.into()));
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too-many-attempts", message)
     })?;
 

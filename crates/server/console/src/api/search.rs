@@ -8,7 +8,7 @@ use api::{
 };
 use bytes::Bytes;
 use inspect::key_view::keyspace::{Read, decoded, range_of};
-use member_runtime::common::Failure;
+use member_runtime::common::RpcError;
 use serde_json::json;
 
 use super::Call;
@@ -72,7 +72,7 @@ pub(crate) async fn search(call: &Call<'_>) -> Reply {
 
     let spans = readable(call, &call.query.bytes("prefix").unwrap_or_default());
     if spans.is_empty() {
-        return Err(Failure::from(Etcd::PermissionDenied).into());
+        return Err(RpcError::from(Etcd::PermissionDenied).into());
     }
 
     let mut from = Bytes::from(call.query.bytes("from").unwrap_or_default());

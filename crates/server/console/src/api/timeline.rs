@@ -2,7 +2,7 @@
 
 use api::error::Error as Etcd;
 use inspect::doctor::Entry;
-use member_runtime::common::Failure;
+use member_runtime::common::RpcError;
 use serde_json::{Value, json};
 
 use super::{Call, overview::visits};
@@ -18,7 +18,7 @@ const TEXT_CHARS_MAX: usize = 1000;
 /// more viewers do not cause more queries.
 pub(crate) async fn timeline(call: &Call<'_>) -> Reply {
     if !call.viewer.is_admin {
-        return Err(Failure::from(Etcd::PermissionDenied).into());
+        return Err(RpcError::from(Etcd::PermissionDenied).into());
     }
 
     let snapshot = call.state.detailed_cluster.poll(call.token(), true).await;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use api::{error::Error as Etcd, range::prefix_end};
-use member_runtime::common::Failure;
+use member_runtime::common::RpcError;
 use serde_json::{Value, json};
 
 use super::Call;
@@ -16,7 +16,7 @@ use crate::{
 /// Lists the watchers that are furthest behind. Like `etcdctl top`, this is for administrators.
 pub(crate) async fn watchers(call: &Call<'_>) -> Reply {
     if !call.viewer.is_admin {
-        return Err(Failure::from(Etcd::PermissionDenied).into());
+        return Err(RpcError::from(Etcd::PermissionDenied).into());
     }
 
     let wanted = ReportRequest { wants_watchers: true, ..ReportRequest::default() };

@@ -14,7 +14,7 @@ use http::Method;
 
 use super::*;
 use member_runtime::{
-    common::Failure,
+    common::RpcError,
     operations::{members, storage_version},
 };
 
@@ -165,7 +165,7 @@ async fn a_learner_serves_few_requests_until_it_is_promoted() {
     let promote = MemberPromoteRequest { id: learner.0 };
     let promoted = retry("promote the learner", || async {
         let promoted = rig.client(follower).await.member_promote(promote).await;
-        promoted.map_err(|error| Failure::from(error.etcd().expect("an error of the table")))
+        promoted.map_err(|error| RpcError::from(error.etcd().expect("an error of the table")))
     })
     .await;
     assert!(promoted.members.iter().all(|member| !member.is_learner));

@@ -12,7 +12,7 @@ use client_api::services::{election, lock};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use member_runtime::{
     auth::Caller,
-    common::Failure,
+    common::RpcError,
     operations::members,
     peers::{client::PeerClient, contenders::Contenders},
 };
@@ -31,7 +31,7 @@ impl<'a> Door<'a> {
         self.try_call(lease).map(Result::unwrap).boxed()
     }
 
-    fn try_call(&self, lease: i64) -> BoxFuture<'a, Result<(), Failure>> {
+    fn try_call(&self, lease: i64) -> BoxFuture<'a, Result<(), RpcError>> {
         let Door { member, is_election, .. } = *self;
         Box::pin(async move {
             let caller = Caller::default();

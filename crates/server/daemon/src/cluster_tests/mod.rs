@@ -86,7 +86,7 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Retries until an attempt succeeds.
-async fn retry<T, F: Future<Output = Result<T, member_runtime::common::Failure>>>(
+async fn retry<T, F: Future<Output = Result<T, member_runtime::common::RpcError>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
 ) -> T {

@@ -13,7 +13,7 @@ use api::{
 };
 use client::{Client, endpoint::Endpoint, mutex::Mutex, session::Session};
 use futures_util::{StreamExt as _, stream};
-use member_runtime::{common::Failure, operations::members};
+use member_runtime::{common::RpcError, operations::members};
 use tokio::{sync::mpsc, task::JoinSet};
 use tonic::{Request, Status, Streaming, transport::Channel};
 
@@ -71,7 +71,7 @@ fn from_go<M>(message: M, entries: &[&'static str]) -> Request<M> {
 }
 
 fn is_redirected<T>(result: Result<T, Status>) -> bool {
-    result.is_err_and(|status| status.message() == Failure::REDIRECT.message())
+    result.is_err_and(|status| status.message() == RpcError::REDIRECT.message())
 }
 
 fn lacks_leader<T>(result: Result<T, Status>) -> bool {

@@ -6,7 +6,7 @@
 
 use api::{error::Error, ids::MemberId};
 use futures_util::future::join_all;
-use member_runtime::{common::Failure, handle::Handle, operations::learners::ask_health};
+use member_runtime::{common::RpcError, handle::Handle, operations::learners::ask_health};
 use membership::InitialCluster;
 use repair::{
     reports::Peer,
@@ -25,7 +25,7 @@ pub(super) async fn admit(
     local: &Local,
     route: Route,
     request: &Request,
-) -> Result<Decision, Failure> {
+) -> Result<Decision, RpcError> {
     let (mut view, status) = survey(handle, local).await?;
     match route {
         Route::Rejoin => view.recoveries = report(handle, local).await?.recoveries,
@@ -61,7 +61,7 @@ pub(super) async fn shrink(
     local: &Local,
     list: &InitialCluster,
     dry_run: bool,
-) -> Result<Progress, Failure> {
+) -> Result<Progress, RpcError> {
     let mut wanted = local.wanted.lock().await;
     if !dry_run {
         wanted.receive(list, &local.dir, &local.list).await;
@@ -112,7 +112,7 @@ pub(crate) async fn give_way(handle: &Handle) {
 
 /// Has a quorum confirm that this member leads, and then queries the others. A change that is
 /// proposed with the returned status fails if the term or the membership has changed since.
-async fn survey(handle: &Handle, local: &Local) -> Result<(View, raft_node::Status), Failure> {
+async fn survey(handle: &Handle, local: &Local) -> Result<(View, raft_node::Status), RpcError> {
     handle.reader.linearizable().await?;
     let seen = handle.proposer.inspect().await.filter(|seen| !seen.peers.is_empty());
     let seen = seen.ok_or(Error::NotLeader)?;

@@ -7,7 +7,7 @@ use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
-use member_runtime::{common::Failure, handle::Handle};
+use member_runtime::{common::RpcError, handle::Handle};
 use membership::InitialCluster;
 use repair::{
     reports::{self, Activity, Fault, MemberReport, Position},
@@ -66,7 +66,7 @@ fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
     reply(status, "application/json", json)
 }
 
-pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberReport, Failure> {
+pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberReport, RpcError> {
     let status = handle.proposer.inspect().await.ok_or(Error::Stopped)?.status;
     let mut own = MemberReport {
         cluster: handle.cluster(),
@@ -106,7 +106,7 @@ async fn respond_with_report(
     handle: &Handle,
     local: &Local,
     checks_quorum: bool,
-) -> Result<Response<Body>, Failure> {
+) -> Result<Response<Body>, RpcError> {
     // An election that is under way has ended by then.
     let limit = 3 * handle.limits().election_timeout;
     let serves = checks_quorum && timeout(limit, handle.reader.linearizable()).await == Ok(Ok(()));
@@ -121,7 +121,7 @@ async fn accept_fence(
     local: &Local,
     sender: &Sender,
     request: http::Request<Incoming>,
-) -> Result<Response<Body>, Failure> {
+) -> Result<Response<Body>, RpcError> {
     let body = Limited::new(request.into_body(), reports::RESPONSE_BYTES_MAX).collect().await;
     let Some(other) =
         body.ok().and_then(|body| serde_json::from_slice::<MemberReport>(&body.to_bytes()).ok())
@@ -146,7 +146,7 @@ async fn admit(
     sender: &Sender,
     route: Route,
     request: http::Request<Incoming>,
-) -> Result<Response<Body>, Failure> {
+) -> Result<Response<Body>, RpcError> {
     let body = body::read(request).await.unwrap_or_default();
     let Ok(request) = serde_json::from_slice::<Request>(&body) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
@@ -182,7 +182,7 @@ async fn accept_list(
     local: &Local,
     sender: &Sender,
     request: http::Request<Incoming>,
-) -> Result<Response<Body>, Failure> {
+) -> Result<Response<Body>, RpcError> {
     if !sender.may_be_at(&member_urls(handle)) {
         return Ok(peer_trust::refusal());
     }

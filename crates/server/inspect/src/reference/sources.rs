@@ -17,7 +17,7 @@ const SERVING: [&str; 7] = [
 const PREFIXES: [&str; 4] = ["\"etcdserver: ", "\"oxetcd: ", "\"mvcc: ", "\"auth: "];
 
 /// These functions take a code and a text.
-const CONSTRUCTORS: [&str; 3] = ["failure(", "Failure::new(", "ApplyError::new("];
+const CONSTRUCTORS: [&str; 3] = ["failure(", "RpcError::new(", "ApplyError::new("];
 
 /// Returns the code of each Rust file below a directory of `crates`, apart from tests.
 pub(super) fn below(dir: &str) -> Vec<String> {
@@ -110,7 +110,7 @@ fn each_way_to_give_an_error_its_text_is_found() {
             let why = format!("{n} is \
                                too large");
             [failure(Code::Unknown, why), failure(Code::Unknown, OFF), g("mvcc: it is gone")];
-            Failure::new(Code::Unknown, "a \"quoted\" word".into());
+            RpcError::new(Code::Unknown, "a \"quoted\" word".into());
             failure(Code::Unknown, format!("oxetcd: {error}"))
         }"#;
     let expected = ["mvcc: it is gone", "{n} is too large", "it is off", "a 'quoted' word"];

@@ -22,7 +22,7 @@ use prost::Message as _;
 
 use crate::{
     calls::{self, Need},
-    common::{Failure, Proposal},
+    common::{Proposal, RpcError},
     status::MemberStatus,
 };
 
@@ -84,7 +84,7 @@ impl Demand {
         member: &MemberStatus,
         who: &Identity,
         may_wait: bool,
-    ) -> Result<Demand, Failure> {
+    ) -> Result<Demand, RpcError> {
         let demand = Demand::default();
         let passes = Vec::new();
         let mut estimate = Estimate {
@@ -149,7 +149,7 @@ impl Demand {
     }
 
     /// Charges the write to the current call, and reserves its memory.
-    pub(super) fn reserve_memory(&self) -> Result<(), Failure> {
+    pub(super) fn reserve_memory(&self) -> Result<(), RpcError> {
         let reserved = calls::note(|call| {
             call.visited(self.keys);
             let need = if self.is_urgent { Need::Urgent } else { Need::Ordinary };
@@ -164,7 +164,7 @@ impl Demand {
     }
 
     /// Refuses a write whose copied values or tombstones would not fit once it is committed.
-    pub(super) fn check_growth(&self, member: &MemberStatus) -> Result<(), Failure> {
+    pub(super) fn check_growth(&self, member: &MemberStatus) -> Result<(), RpcError> {
         let attaches = self.attaches && !self.is_urgent;
         let check = |call: &mut calls::Record| {
             let most = FEW_KEYS + call.connection.clients.spare_memory() / TOMBSTONE_BYTES;
@@ -289,7 +289,7 @@ impl Estimate<'_> {
 
     /// Adds the work of the passes. Passes that hardly overlap are bounded by the size of the key
     /// space, and are never refused.
-    fn count_passes(&mut self) -> Result<(), Failure> {
+    fn count_passes(&mut self) -> Result<(), RpcError> {
         if self.passes.is_empty() {
             return Ok(());
         }
@@ -328,11 +328,11 @@ impl Estimate<'_> {
     }
 }
 
-fn too_expensive(work: &str) -> Failure {
+fn too_expensive(work: &str) -> RpcError {
     let message = format!(
         "oxetcd: the transaction was refused because it would delay all other writes: more than \
          {OVERLAP_MAX} of the ranges that it compares or deletes overlap, and it may {work}; merge the \
          ranges or split the transaction"
     );
-    Failure::new(Code::ResourceExhausted, message.into())
+    RpcError::new(Code::ResourceExhausted, message.into())
 }

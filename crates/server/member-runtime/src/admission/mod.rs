@@ -25,7 +25,7 @@ use self::{demand::Demand, quotas::Reserved, turns::WriteTurn};
 use crate::{
     auth::{Authenticator, Caller},
     calls::CallKind,
-    common::{Failure, Proposal},
+    common::{Proposal, RpcError},
     disk::StoreHandle,
     proposals::{Outcome, Proposer},
     reads::{RangeReaders, Reader},
@@ -106,7 +106,7 @@ impl Admission {
         caller: &Caller,
         write: &Proposal,
         attempt: &mut Attempt<'_>,
-    ) -> Result<Admitted<'_>, Failure> {
+    ) -> Result<Admitted<'_>, RpcError> {
         let shared = &self.status.shared;
 
         // 1. It fits into the backend's quota and on the disk, and needs no corrupt page.
@@ -194,7 +194,7 @@ impl Admission {
 
     /// Refuses a call to any method, before its request is decoded, if it must be audited and
     /// cannot be.
-    pub fn admit_call(&self, kind: CallKind) -> Result<(), Failure> {
+    pub fn admit_call(&self, kind: CallKind) -> Result<(), RpcError> {
         self.audit.admit(kind)
     }
 
@@ -219,7 +219,7 @@ impl Admission {
         caller: &Caller,
         mut who: Identity,
         write: &Proposal,
-    ) -> Result<Identity, Failure> {
+    ) -> Result<Identity, RpcError> {
         let shared = &self.status.shared;
         let request = write.to_request();
         if compat::check(shared, &who, &request).is_err() {
@@ -248,7 +248,7 @@ pub(crate) async fn propose_v2(
         proposer.take_turn(&demand).await
     };
     // The record of a v2 call ends with an HTTP status, which does not name the limit.
-    let report = |failure: &Failure| _ = crate::calls::note(|call| call.failed(failure));
+    let report = |failure: &RpcError| _ = crate::calls::note(|call| call.failed(failure));
     let mut attempt = store.observers.outcomes.write();
     let mut turn =
         admitted.await.inspect_err(report).inspect_err(|failure| attempt.end(Some(failure)))?;

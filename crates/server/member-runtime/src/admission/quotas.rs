@@ -31,7 +31,7 @@ use super::{
     rules::{self, Charge, Rules},
 };
 use crate::{
-    common::{Failure, Proposal},
+    common::{Proposal, RpcError},
     disk::StoreHandle,
     reads::Reader,
     status::MemberStatus,
@@ -57,7 +57,7 @@ const DELETION_GROWTH_MAX: u64 = 4 << 10;
 /// The smallest reserve for such updates, so that it holds the largest objects.
 const RESERVE_MIN: u64 = 4 << 20;
 
-const NOT_COUNTED: Failure = Failure::new(
+const NOT_COUNTED: RpcError = RpcError::new(
     Code::ResourceExhausted,
     std::borrow::Cow::Borrowed(
         "oxetcd: the write was refused because this member failed to count the size of a prefix that \
@@ -183,7 +183,7 @@ impl PrefixQuotas {
         &self,
         write: &Proposal,
         who: &Identity,
-    ) -> Result<Option<Box<Reserved<'_>>>, Failure> {
+    ) -> Result<Option<Box<Reserved<'_>>>, RpcError> {
         let branches = match write {
             Proposal::Put(put) => [vec![put], Vec::new()],
             Proposal::Txn(txn) => [&txn.success, &txn.failure].map(|ops| rules::puts_of(ops)),
@@ -232,7 +232,7 @@ impl PrefixQuotas {
 
     /// Waits until this member has applied what the cluster has committed. Only this reveals that a
     /// member is behind, for example before it receives a snapshot.
-    async fn catch_up(&self) -> Result<(), Failure> {
+    async fn catch_up(&self) -> Result<(), RpcError> {
         let began_ms = self.status.clock.now_ms();
         self.reader.linearizable().await?;
         self.current_until_ms.fetch_max(began_ms + CURRENT_MS, Relaxed);
@@ -258,7 +258,7 @@ impl PrefixQuotas {
         true
     }
 
-    async fn wait_for_count(&self) -> Result<(), Failure> {
+    async fn wait_for_count(&self) -> Result<(), RpcError> {
         if self.status.progress.stopping() {
             return Err(Error::Stopped.into());
         }

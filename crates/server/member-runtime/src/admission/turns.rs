@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::demand::Demand;
 use crate::{
     calls::{self, Queue, Turn},
-    common::Failure,
+    common::RpcError,
     proposals::{LongWrite, Proposer},
 };
 
@@ -40,7 +40,7 @@ struct Proposed {
 
 impl Proposer {
     /// Waits until the current call's write may be proposed.
-    pub(super) async fn take_turn(&self, demand: &Demand) -> Result<WriteTurn<'_>, Failure> {
+    pub(super) async fn take_turn(&self, demand: &Demand) -> Result<WriteTurn<'_>, RpcError> {
         let cost = demand.cost();
         let is_long = demand.is_long();
         let queue = if is_long { Queue::LongWrite } else { Queue::Write };
@@ -62,7 +62,7 @@ impl Proposer {
 
     /// Waits for as long as the member makes progress. Without that, the write times out as it
     /// would have after being proposed.
-    async fn wait_for_turn(&self, turn: Turn) -> Result<Turn, Failure> {
+    async fn wait_for_turn(&self, turn: Turn) -> Result<Turn, RpcError> {
         let client = calls::note(|call| call.client().clone()).expect("a call has taken the turn");
         let mut waiting = pin!(async {
             let turn = turn.wait(&client).await;

@@ -8,11 +8,11 @@ use apply::Permit;
 use auth::Identity;
 
 use super::{Authenticator, Caller};
-use crate::common::Failure;
+use crate::common::RpcError;
 
 impl Authenticator {
     /// Checks that the user may write all keys of the lease, as for a revocation.
-    pub fn may_renew(&self, who: Option<&Identity>, id: LeaseId) -> Result<(), Failure> {
+    pub fn may_renew(&self, who: Option<&Identity>, id: LeaseId) -> Result<(), RpcError> {
         let auth = self.status.shared.auth();
         if !auth.is_enabled() {
             return Ok(());
@@ -27,7 +27,7 @@ impl Authenticator {
         &self,
         caller: &Caller,
         request: &LeaseTimeToLiveRequest,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<u64>, RpcError> {
         if !request.keys {
             return Ok(None);
         }
@@ -42,7 +42,7 @@ impl Authenticator {
     }
 
     /// Fails if users or roles have changed since [`Self::may_see_lease`] returned `revision`.
-    pub fn still_seen(&self, revision: Option<u64>) -> Result<(), Failure> {
+    pub fn still_seen(&self, revision: Option<u64>) -> Result<(), RpcError> {
         let auth = self.status.shared.auth();
         if auth.is_enabled() && revision.is_some_and(|revision| revision != auth.revision()) {
             return Err(Error::AuthOldRevision.into());
@@ -51,7 +51,7 @@ impl Authenticator {
     }
 
     /// Checks that the caller may read all keys of all these leases.
-    pub async fn may_list_leases(&self, caller: &Caller, ids: &[LeaseId]) -> Result<(), Failure> {
+    pub async fn may_list_leases(&self, caller: &Caller, ids: &[LeaseId]) -> Result<(), RpcError> {
         let who = self.identify(caller).await?;
         let auth = self.status.shared.auth();
         if !auth.is_enabled() {

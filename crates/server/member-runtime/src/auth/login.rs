@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::{
-    common::{BadInput, Failure},
+    common::{BadInput, RpcError},
     limits::{PASSWORDS_KEPT_MAX, PASSWORDS_WAITING_MAX, PASSWORDS_WAITING_OF_USER_MAX},
 };
 
@@ -112,7 +112,7 @@ impl Passwords {
         user: &str,
         hash: Bytes,
         password: String,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RpcError> {
         let digest = self.inner.digest(user, &hash, &password);
         let mut is_match = {
             let mut comparisons = self.inner.comparisons.lock();
@@ -123,7 +123,7 @@ impl Passwords {
                 Some(pending) => pending.clone(),
                 None => {
                     let slot = self.inner.queue_slots.clone().try_acquire_owned();
-                    let slot = slot.map_err(|_| Failure::from(Error::TooManyRequests))?;
+                    let slot = slot.map_err(|_| RpcError::from(Error::TooManyRequests))?;
                     if !comparisons.enter(user) {
                         return Err(Error::TooManyRequests.into());
                     }
@@ -155,13 +155,13 @@ impl Passwords {
     }
 
     /// Hashes a new password, and encodes the hash for a Raft request.
-    pub(super) async fn hash(&self, password: String) -> Result<String, Failure> {
+    pub(super) async fn hash(&self, password: String) -> Result<String, RpcError> {
         if password.len() > password::BYTES_MAX {
             let message = "bcrypt: password length exceeds 72 bytes".into();
-            return Err(Failure::new(Code::Unknown, message).for_input(BadInput::LongPassword));
+            return Err(RpcError::new(Code::Unknown, message).for_input(BadInput::LongPassword));
         }
         let slot = self.inner.queue_slots.try_acquire();
-        let _place = slot.map_err(|_| Failure::from(Error::TooManyRequests))?;
+        let _place = slot.map_err(|_| RpcError::from(Error::TooManyRequests))?;
         let cost = self.cost;
         let salt = rand::rng().random();
         let hashing = move || {

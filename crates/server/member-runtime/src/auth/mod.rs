@@ -33,7 +33,7 @@ use tokio::{
 use crate::{
     auth::jwt::{Claims, Provider},
     calls,
-    common::{Failure, Proposal, clock::since_epoch},
+    common::{Proposal, RpcError, clock::since_epoch},
     limits::LOGINS_AT_ONCE_MAX,
     proposals::{Outcome, Proposer},
     reads::Reader,
@@ -102,7 +102,7 @@ impl Authenticator {
 
     /// Identifies the caller by its token, or otherwise by its certificate. Returns `None` if it
     /// has no credentials or authentication is disabled. An invalid token is an error.
-    pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, Failure> {
+    pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, RpcError> {
         if !self.status.shared.auth().is_enabled() {
             return Ok(None);
         }
@@ -166,7 +166,7 @@ impl Authenticator {
     ///
     /// A member that cannot catch up fails instead of calling the token invalid, because clients
     /// end their watches for good on that error.
-    async fn of_simple_token(&self, token: &str) -> Result<Option<Identity>, Failure> {
+    async fn of_simple_token(&self, token: &str) -> Result<Option<Identity>, RpcError> {
         let index = token.split_once('.').and_then(|(_, index)| index.parse::<u64>().ok());
         let Some(index) = index else { return Ok(None) };
         tokio::select! {
@@ -183,7 +183,7 @@ impl Authenticator {
     }
 
     /// Rejects an anonymous call while authentication is enabled.
-    pub async fn require_user(&self, caller: &Caller) -> Result<(), Failure> {
+    pub async fn require_user(&self, caller: &Caller) -> Result<(), RpcError> {
         let who = self.identify(caller).await?;
         if who.is_none() && self.status.shared.auth().is_enabled() {
             return Err(Error::UserEmpty.into());
@@ -192,14 +192,14 @@ impl Authenticator {
     }
 
     /// Rejects a call unless it comes from an administrator.
-    pub async fn require_admin(&self, caller: &Caller) -> Result<(), Failure> {
+    pub async fn require_admin(&self, caller: &Caller) -> Result<(), RpcError> {
         let who = self.identify(caller).await?.unwrap_or_default();
         Ok(self.status.shared.auth().check_admin(&who)?)
     }
 
     /// Rejects a JWT from before the last change to users or roles. A member that is behind accepts
     /// a newer one.
-    pub async fn require_current(&self, caller: &Caller) -> Result<(), Failure> {
+    pub async fn require_current(&self, caller: &Caller) -> Result<(), RpcError> {
         let revision = self.status.shared.auth().revision();
         let is_old = self.identify(caller).await?.is_some_and(|who| who.revision < revision);
         if is_old { Err(Error::AuthOldRevision.into()) } else { Ok(()) }
@@ -211,7 +211,7 @@ impl Authenticator {
         &self,
         caller: &Caller,
         check: impl FnOnce(&Permit<'_>) -> Result<(), auth::Error>,
-    ) -> Result<Identity, Failure> {
+    ) -> Result<Identity, RpcError> {
         let who = self.identify(caller).await?.unwrap_or_default();
         let auth = self.status.shared.auth();
         if auth.is_enabled() {
@@ -221,7 +221,7 @@ impl Authenticator {
     }
 
     /// Rejects a response if users or roles have changed since its caller was checked.
-    pub fn still_permitted(&self, who: &Identity) -> Result<(), Failure> {
+    pub fn still_permitted(&self, who: &Identity) -> Result<(), RpcError> {
         Ok(self.status.shared.auth().check_current(who)?)
     }
 
@@ -248,7 +248,7 @@ impl Authenticator {
         &self,
         caller: &Caller,
         password: String,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, RpcError> {
         if self.require_admin(caller).await.is_err() {
             // This member may be behind.
             self.reader.linearizable().await?;
@@ -264,12 +264,12 @@ impl Authenticator {
         user: &str,
         hash: String,
         password: String,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RpcError> {
         self.passwords.matches(&format!("v2 {user}"), Bytes::from(hash), password).await
     }
 
     /// Hashes a new password in the form that the v2 store keeps.
-    pub async fn v2_hash(&self, password: String) -> Result<String, Failure> {
+    pub async fn v2_hash(&self, password: String) -> Result<String, RpcError> {
         let encoded = self.passwords.hash(password).await?;
         let hash = STANDARD.decode(encoded).expect("a hash is encoded as requests carry it");
         Ok(String::from_utf8(hash).expect("a hash of bcrypt is text"))
@@ -280,7 +280,7 @@ impl Authenticator {
     pub async fn authenticate(
         &self,
         request: AuthenticateRequest,
-    ) -> Result<AuthenticateResponse, Failure> {
+    ) -> Result<AuthenticateResponse, RpcError> {
         // A name that does not exist may be a password that was typed into the wrong field.
         if self.status.shared.auth().user(&request.name).is_some() {
             self.proposer.observers.audit.note(|details| details.name("user", &request.name));
@@ -314,7 +314,7 @@ impl Authenticator {
     }
 
     /// Waits for a login permit, for at most the request timeout.
-    async fn login_turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
+    async fn login_turn(&self) -> Result<SemaphorePermit<'_>, RpcError> {
         let turn = timeout(self.status.limits.request_timeout, self.logins.acquire()).await;
         turn.map_err(|_| Error::Timeout)?.map_err(|_| Error::Stopped.into())
     }
@@ -324,7 +324,7 @@ impl Authenticator {
     async fn compare_password(
         &self,
         request: &AuthenticateRequest,
-    ) -> Result<(String, u64), Failure> {
+    ) -> Result<(String, u64), RpcError> {
         let (hash, revision) = {
             let auth = self.status.shared.auth();
             if !auth.is_enabled() {
@@ -356,7 +356,7 @@ impl Authenticator {
 
     /// Proposes a login's token. Returns the response, and the auth revision at which it was
     /// applied.
-    async fn propose_login(&self, name: &str) -> Result<(AuthenticateResponse, u64), Failure> {
+    async fn propose_login(&self, name: &str) -> Result<(AuthenticateResponse, u64), RpcError> {
         let simple_token = match &self.provider {
             Provider::Simple => random_letters(),
             Provider::Jwt(jwt) if jwt.is_verify_only() => return Err(VERIFY_ONLY),
@@ -380,7 +380,7 @@ impl Authenticator {
 }
 
 /// etcd's error for a login at a member that has only a public key.
-const VERIFY_ONLY: Failure = Failure::new(
+const VERIFY_ONLY: RpcError = RpcError::new(
     api::error::Code::Unknown,
     std::borrow::Cow::Borrowed("auth: token signing attempted with verify-only key"),
 );

@@ -9,7 +9,7 @@ use hyper::body::Body;
 use member_core::fair::memory::Need;
 
 use super::{clients::Connection, memory::Reservation};
-use crate::common::{Failure, Limit};
+use crate::common::{Limit, RpcError};
 
 /// The memory that a parser may spend on one field of a form or one element of a JSON document.
 const FIELD_BYTES: usize = 256;
@@ -20,7 +20,7 @@ pub enum BodyError {
     /// It exceeds the caller's limit.
     TooLong,
     /// The memory budget has no capacity for it.
-    Refused(Failure),
+    Refused(RpcError),
     /// The connection failed with this error.
     Broken(String),
 }
@@ -47,7 +47,7 @@ impl Connection {
             let length = whole.len() + data.len();
             if length > bytes_max {
                 let text = format!("the HTTP request body exceeds {bytes_max} bytes");
-                self.refuse(Limit::RequestSize, Failure::new(Code::InvalidArgument, text.into()));
+                self.refuse(Limit::RequestSize, RpcError::new(Code::InvalidArgument, text.into()));
                 return Err(BodyError::TooLong);
             }
 

@@ -33,7 +33,7 @@ pub(crate) use self::{
     responses::{LongResponse, Origin},
 };
 use super::clients::Connection;
-use crate::common::{Failure, Limit};
+use crate::common::{Limit, RpcError};
 
 impl Connection {
     /// Counts memory that is already allocated.
@@ -65,7 +65,7 @@ impl Connection {
     }
 
     /// Refuses something, such as "the request", that needs more `bytes` than waiting can provide.
-    pub fn check_fits(&self, what: &str, bytes: usize) -> Result<(), Failure> {
+    pub fn check_fits(&self, what: &str, bytes: usize) -> Result<(), RpcError> {
         let most = self.response_max();
         let limit = self.clients.budget.limit.load(Relaxed);
         if bytes <= most {
@@ -77,19 +77,19 @@ impl Connection {
         )))
     }
 
-    pub(crate) fn too_large(&self, text: String) -> Failure {
+    pub(crate) fn too_large(&self, text: String) -> RpcError {
         self.clients.metrics.refused_too_large.inc();
-        self.refuse(Limit::TooLarge, Failure::new(Code::ResourceExhausted, text.into()))
+        self.refuse(Limit::TooLarge, RpcError::new(Code::ResourceExhausted, text.into()))
     }
 
-    fn exhausted(&self) -> Failure {
+    fn exhausted(&self) -> RpcError {
         self.refuse_memory("the member is short of memory")
     }
 
-    fn refuse_memory(&self, why: &str) -> Failure {
+    fn refuse_memory(&self, why: &str) -> RpcError {
         self.clients.metrics.refused_exhausted.inc();
         let text = format!("{}: {why}", Error::TooManyRequests.message());
-        self.refuse(Limit::Memory, Failure::new(Code::ResourceExhausted, text.into()))
+        self.refuse(Limit::Memory, RpcError::new(Code::ResourceExhausted, text.into()))
     }
 
     /// Returns whether the connection could take `more` after others have taken `promised`.

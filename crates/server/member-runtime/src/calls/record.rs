@@ -18,7 +18,7 @@ use super::{
     kind::CallKind,
     memory::{CALL_BYTES, Reservation},
 };
-use crate::common::{Failure, Refusal};
+use crate::common::{Refusal, RpcError};
 
 /// Receives the records of all calls. Its methods run on the threads that serve connections, so
 /// they must not block, and they must not call `calls::note`.
@@ -169,7 +169,7 @@ impl Record {
 
     /// Makes sure that the call has reserved memory for itself and for `bytes` of its request,
     /// which has arrived. It fails at once, because a waiting call would need the same memory.
-    pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
+    pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), RpcError> {
         self.memory.grow_to(CALL_BYTES + bytes, need)
     }
 
@@ -212,7 +212,7 @@ impl Record {
     }
 
     /// Reports a failure if a limit has caused it, for a call that does not end with that failure.
-    pub(crate) fn failed(&self, failure: &Failure) {
+    pub(crate) fn failed(&self, failure: &RpcError) {
         let status = Status::from(failure.clone());
         self.connection.call_failed(self.client(), Refusal::of(&status), status.message());
     }

@@ -16,7 +16,7 @@ use super::{
     client::Client,
     clients::{Clients, Connection},
 };
-use crate::common::{Failure, Limit, Refusal};
+use crate::common::{Limit, Refusal, RpcError};
 
 /// The length to which names and errors are cut, in characters.
 const TEXT_MAX: usize = 400;
@@ -28,7 +28,7 @@ fn shortened(text: &str) -> &str {
 impl Connection {
     /// Reports that `limit` has refused something on this connection, and returns `failure`. If a
     /// call then ends with that failure, it is not reported a second time.
-    pub fn refuse(&self, limit: Limit, failure: Failure) -> Failure {
+    pub fn refuse(&self, limit: Limit, failure: RpcError) -> RpcError {
         self.report_refusal(&self.anonymous, limit, failure.message());
         failure.reported(limit)
     }
@@ -81,7 +81,7 @@ mod tests {
         let connection = clients.connect(Ends::default(), Some("a"));
         // The user of an earlier call is not blamed.
         connection.client_of("earlier");
-        let call = |work: &dyn Fn(&mut Record) -> Failure| {
+        let call = |work: &dyn Fn(&mut Record) -> RpcError| {
             let put = crate::calls::CallKind::Grpc(api::method::Method::Put);
             let mut record = Record::new(connection.clone(), put, false);
             let failure = work(&mut record);
@@ -95,8 +95,8 @@ mod tests {
             call(&|_| error.into());
         }
         // The wording does not matter.
-        call(&|_| Failure::new(Code::Unavailable, "the audit log".into()));
-        call(&|_| Failure::new(Code::Unavailable, "no".into()).caused_by(Limit::Quota));
+        call(&|_| RpcError::new(Code::Unavailable, "the audit log".into()));
+        call(&|_| RpcError::new(Code::Unavailable, "no".into()).caused_by(Limit::Quota));
         let recent = clients.recent_refusals();
         let counts: Vec<_> = recent.iter().map(|row| (&*row.limit, row.count)).collect();
         assert_eq!(counts, [("quota", 3), ("txn-ops", 1), ("too-large", 1), ("memory", 1)]);

@@ -10,7 +10,7 @@ use super::{Limit, Refusal, fatal::fatal};
 
 /// The reason why a request failed, as its client will see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct RpcError {
     code: Code,
     message: Cow<'static, str>,
     /// The row of etcd's error table, if this failure is one.
@@ -35,10 +35,10 @@ impl BadInput {
     }
 }
 
-impl Failure {
+impl RpcError {
     /// etcd's error for a request whose own deadline has passed. Go's client repeats any call that
     /// fails with this code before its deadline, so a write gets it only if it cannot be applied.
-    pub const DEADLINE: Failure = Failure {
+    pub const DEADLINE: RpcError = RpcError {
         code: Code::DeadlineExceeded,
         message: Cow::Borrowed("context deadline exceeded"),
         known: None,
@@ -48,8 +48,8 @@ impl Failure {
 
     /// Sends a client to another member. Go's client repeats even a write after exactly this text,
     /// so a write gets it only if nothing has been proposed.
-    pub const REDIRECT: Failure =
-        Failure::new(Code::Unavailable, Cow::Borrowed("there is no connection available"));
+    pub const REDIRECT: RpcError =
+        RpcError::new(Code::Unavailable, Cow::Borrowed("there is no connection available"));
 
     /// Returns whether this is the given error of etcd's table.
     pub fn is(&self, error: Error) -> bool {
@@ -66,53 +66,53 @@ impl Failure {
         matches!(self.code, Code::Unavailable | Code::DeadlineExceeded) && self.refusal.is_none()
     }
 
-    /// Creates a failure that is not in etcd's error table. [`Failure::is`] never matches it.
-    pub const fn new(code: Code, message: Cow<'static, str>) -> Failure {
-        Failure { code, message, known: None, refusal: None, bad_input: None }
+    /// Creates a failure that is not in etcd's error table. [`RpcError::is`] never matches it.
+    pub const fn new(code: Code, message: Cow<'static, str>) -> RpcError {
+        RpcError { code, message, known: None, refusal: None, bad_input: None }
     }
 
     /// Names the limit that has caused this failure, so that a call which ends with it is reported.
-    pub const fn caused_by(mut self, limit: Limit) -> Failure {
+    pub const fn caused_by(mut self, limit: Limit) -> RpcError {
         self.refusal = Some(Refusal { limit, is_reported: false });
         self
     }
 
-    /// Like [`Failure::caused_by`], for a refusal that must not be reported again.
-    pub(crate) fn reported(self, limit: Limit) -> Failure {
-        Failure { refusal: Some(Refusal { limit, is_reported: true }), ..self }
+    /// Like [`RpcError::caused_by`], for a refusal that must not be reported again.
+    pub(crate) fn reported(self, limit: Limit) -> RpcError {
+        RpcError { refusal: Some(Refusal { limit, is_reported: true }), ..self }
     }
 
     /// Names the fault of the request, for [`BadInput::of`].
-    pub fn for_input(self, bad_input: BadInput) -> Failure {
-        Failure { bad_input: Some(bad_input), ..self }
+    pub fn for_input(self, bad_input: BadInput) -> RpcError {
+        RpcError { bad_input: Some(bad_input), ..self }
     }
 
     /// Replaces the code. The result is no longer a row of etcd's error table.
-    pub fn with_code(self, code: Code) -> Failure {
-        Failure { code, known: None, ..self }
+    pub fn with_code(self, code: Code) -> RpcError {
+        RpcError { code, known: None, ..self }
     }
 
     /// Reports that the response to a write could not be read, although the write has been applied.
     /// Neither the code nor its HTTP status makes a client repeat the request.
-    pub fn after_write(self) -> Failure {
+    pub fn after_write(self) -> RpcError {
         let text = format!(
             "etcdserver: the request has been applied and must not be repeated, but its response \
              could not be read: {}",
             self.message
         );
-        Failure::new(Code::FailedPrecondition, text.into())
+        RpcError::new(Code::FailedPrecondition, text.into())
     }
 
     /// Makes the failure of a login recognizable as temporary, if it is. Go's client logs in before
     /// it reopens a stream, and ends all its watches if that fails with any error of etcd's table.
     /// `no leader` stays as it is, because only a client that wants this to happen gets it.
-    pub fn of_login(self) -> Failure {
+    pub fn of_login(self) -> RpcError {
         let is_temporary = self.code == Code::Unavailable || self.is_overload();
-        if !is_temporary || self.is(Error::NoLeader) || self == Failure::REDIRECT {
+        if !is_temporary || self.is(Error::NoLeader) || self == RpcError::REDIRECT {
             return self;
         }
         let message = format!("{}; repeat the login", self.message).into();
-        Failure { code: Code::Unavailable, message, known: None, ..self }
+        RpcError { code: Code::Unavailable, message, known: None, ..self }
     }
 
     /// Returns the exact text that the client receives.
@@ -121,9 +121,9 @@ impl Failure {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure {
+impl From<Error> for RpcError {
+    fn from(error: Error) -> RpcError {
+        RpcError {
             code: error.code(),
             message: error.message().into(),
             known: Some(error),
@@ -133,8 +133,8 @@ impl From<Error> for Failure {
     }
 }
 
-impl From<ReadError> for Failure {
-    fn from(error: ReadError) -> Failure {
+impl From<ReadError> for RpcError {
+    fn from(error: ReadError) -> RpcError {
         match error {
             ReadError::Compacted => Error::Compacted.into(),
             ReadError::Future => Error::FutureRev.into(),
@@ -143,9 +143,9 @@ impl From<ReadError> for Failure {
     }
 }
 
-impl From<backend::Error> for Failure {
+impl From<backend::Error> for RpcError {
     /// A corrupt row fails only the request that reads it. Any other backend error is fatal.
-    fn from(error: backend::Error) -> Failure {
+    fn from(error: backend::Error) -> RpcError {
         if error.is_corruption() {
             return Error::Corrupt.into();
         }
@@ -153,9 +153,9 @@ impl From<backend::Error> for Failure {
     }
 }
 
-impl From<ApplyError> for Failure {
-    fn from(error: ApplyError) -> Failure {
-        Failure {
+impl From<ApplyError> for RpcError {
+    fn from(error: ApplyError) -> RpcError {
+        RpcError {
             code: error.code,
             known: error.known,
             message: error.into_message(),
@@ -165,9 +165,9 @@ impl From<ApplyError> for Failure {
     }
 }
 
-impl From<::auth::Error> for Failure {
-    fn from(error: ::auth::Error) -> Failure {
-        Failure {
+impl From<::auth::Error> for RpcError {
+    fn from(error: ::auth::Error) -> RpcError {
+        RpcError {
             code: error.code,
             message: error.message.into(),
             known: error.known,
@@ -177,8 +177,8 @@ impl From<::auth::Error> for Failure {
     }
 }
 
-impl From<Failure> for tonic::Status {
-    fn from(failure: Failure) -> tonic::Status {
+impl From<RpcError> for tonic::Status {
+    fn from(failure: RpcError) -> tonic::Status {
         let mut status =
             tonic::Status::new(tonic::Code::from(failure.code as i32), failure.message);
         if let Some(refusal) = failure.refusal {
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn every_error_keeps_its_code_and_text() {
         for error in Error::ALL {
-            let status = tonic::Status::from(Failure::from(*error));
+            let status = tonic::Status::from(RpcError::from(*error));
             assert_eq!(status.code() as i32, error.code() as i32);
             assert_eq!(status.message(), error.message());
         }
@@ -207,12 +207,12 @@ mod tests {
     fn a_temporary_failure_of_a_login_is_unavailable_and_not_in_etcds_table() {
         for error in [Error::Stopped, Error::Timeout, Error::LeaderChanged, Error::TooManyRequests]
         {
-            let failure = Failure::from(error).of_login();
+            let failure = RpcError::from(error).of_login();
             assert_eq!(failure.code, Code::Unavailable);
             assert!(Error::ALL.iter().all(|known| known.message() != failure.message()));
         }
         for error in [Error::AuthFailed, Error::AuthNotEnabled, Error::NoLeader] {
-            assert!(Failure::from(error).of_login().is(error));
+            assert!(RpcError::from(error).of_login().is(error));
         }
     }
 
@@ -220,7 +220,7 @@ mod tests {
     fn an_error_is_recognized_by_its_variant_and_not_by_its_text() {
         for &error in Error::ALL {
             let auth = ::auth::Error::from(error);
-            let conversions: [Failure; 4] = [
+            let conversions: [RpcError; 4] = [
                 error.into(),
                 auth.into(),
                 ApplyError::from(error).into(),
@@ -229,7 +229,7 @@ mod tests {
             for failure in conversions {
                 assert!(Error::ALL.iter().all(|&other| failure.is(other) == (other == error)));
             }
-            assert!(!Failure::new(error.code(), error.message().into()).is(error));
+            assert!(!RpcError::new(error.code(), error.message().into()).is(error));
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) mod resources;
 pub(crate) mod series;
 
 pub use self::{
-    failure::{BadInput, Failure},
+    failure::{BadInput, RpcError},
     fatal::{fatal, restart_if_embedded},
     inbox::Inbox,
     limit::Limit,

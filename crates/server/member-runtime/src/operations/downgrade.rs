@@ -11,19 +11,19 @@ use api::{
 };
 use membership::{Downgrade, Version};
 
-use crate::{common::Failure, handle::Handle, peers::versions as decide};
+use crate::{common::RpcError, handle::Handle, peers::versions as decide};
 
 pub async fn downgrade(
     handle: &Handle,
     request: DowngradeRequest,
-) -> Result<DowngradeResponse, Failure> {
+) -> Result<DowngradeResponse, RpcError> {
     let result = match DowngradeAction::try_from(request.action) {
         Ok(DowngradeAction::Validate) => validate(handle, &request.version).await,
         Ok(DowngradeAction::Enable) => enable(handle, &request.version).await,
         Ok(DowngradeAction::Cancel) => cancel(handle).await,
         Err(_) => {
             let message = "etcdserver: unknown method".into();
-            return Err(Failure::new(Code::Unknown, message));
+            return Err(RpcError::new(Code::Unknown, message));
         }
     };
     let version = result?.short();
@@ -31,7 +31,7 @@ pub async fn downgrade(
 }
 
 /// Checks that the cluster can be downgraded to `target`, and returns the current cluster version.
-async fn validate(handle: &Handle, target: &str) -> Result<Version, Failure> {
+async fn validate(handle: &Handle, target: &str) -> Result<Version, RpcError> {
     let target = parse(target)?;
     let current = cluster_version(handle)?;
     if !is_above_held_version(handle, target).await? {
@@ -40,7 +40,7 @@ async fn validate(handle: &Handle, target: &str) -> Result<Version, Failure> {
     Ok(current)
 }
 
-async fn enable(handle: &Handle, target: &str) -> Result<Version, Failure> {
+async fn enable(handle: &Handle, target: &str) -> Result<Version, RpcError> {
     let enabled = async {
         let target = parse(target)?;
         if is_above_held_version(handle, target).await? {
@@ -59,7 +59,7 @@ async fn enable(handle: &Handle, target: &str) -> Result<Version, Failure> {
 /// Returns whether a reversible migration has kept the cluster from ever exceeding `target`, and
 /// every member supports it. The steps of a rollback begin at 3.7, and must also work in such a
 /// cluster.
-async fn is_above_held_version(handle: &Handle, target: Version) -> Result<bool, Failure> {
+async fn is_above_held_version(handle: &Handle, target: Version) -> Result<bool, RpcError> {
     handle.reader.linearizable().await?;
     let members = handle.shared().membership().clone();
     let held = handle.store.reversible.release(&members).filter(|_| !members.downgrade().enabled);
@@ -79,7 +79,7 @@ async fn is_above_held_version(handle: &Handle, target: Version) -> Result<bool,
 }
 
 /// Raises the cluster version to `target`, unless it is there already.
-async fn raise(handle: &Handle, target: Version) -> Result<(), Failure> {
+async fn raise(handle: &Handle, target: Version) -> Result<(), RpcError> {
     if cluster_version(handle)? < target {
         let cluster_version_set = Some(ClusterVersionSetRequest { ver: target.to_string() });
         let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
@@ -89,7 +89,7 @@ async fn raise(handle: &Handle, target: Version) -> Result<(), Failure> {
 }
 
 /// Cancels a downgrade. The client gets no error if there is none.
-async fn cancel(handle: &Handle) -> Result<Version, Failure> {
+async fn cancel(handle: &Handle) -> Result<Version, RpcError> {
     let cancelled = async {
         handle.reader.linearizable().await?;
         if !handle.shared().membership().downgrade().enabled {
@@ -104,7 +104,7 @@ async fn cancel(handle: &Handle) -> Result<Version, Failure> {
 }
 
 /// Proposes a downgrade to `target`, or with `None` the end of the current one.
-pub async fn set(handle: &Handle, target: Option<Version>) -> Result<(), Failure> {
+pub async fn set(handle: &Handle, target: Option<Version>) -> Result<(), RpcError> {
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
     handle
@@ -114,17 +114,17 @@ pub async fn set(handle: &Handle, target: Option<Version>) -> Result<(), Failure
     Ok(())
 }
 
-fn parse(target: &str) -> Result<Version, Failure> {
+fn parse(target: &str) -> Result<Version, RpcError> {
     decide::parse_target(target).ok_or_else(|| Error::WrongDowngradeVersionFormat.into())
 }
 
-fn cluster_version(handle: &Handle) -> Result<Version, Failure> {
+fn cluster_version(handle: &Handle) -> Result<Version, RpcError> {
     let version = handle.shared().membership().cluster_version();
     version.ok_or_else(|| Error::ClusterVersionUnavailable.into())
 }
 
 /// Validates a target against the committed state of the cluster.
-async fn check(handle: &Handle, target: Version) -> Result<(), Failure> {
+async fn check(handle: &Handle, target: Version) -> Result<(), RpcError> {
     handle.reader.linearizable().await?;
     let current = cluster_version(handle)?;
     let current_downgrade = handle.shared().membership().downgrade().clone();

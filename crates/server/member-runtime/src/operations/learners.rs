@@ -5,7 +5,7 @@ use api::{error::Error, ids::MemberId};
 use repair::{life::Reply, rules::leader::Health};
 
 use super::members;
-use crate::{common::Failure, handle::Handle, peers::client::reports};
+use crate::{common::RpcError, handle::Handle, peers::client::reports};
 
 /// Returns whether a learner is known never to abandon its data, so that any leader may promote it.
 pub async fn keeps_data(handle: &Handle, id: MemberId) -> bool {
@@ -13,7 +13,7 @@ pub async fn keeps_data(handle: &Handle, id: MemberId) -> bool {
 }
 
 /// Refuses a client's promotion of a learner that may still abandon its data.
-pub async fn check_promotion(handle: &Handle, id: MemberId) -> Result<(), Failure> {
+pub async fn check_promotion(handle: &Handle, id: MemberId) -> Result<(), RpcError> {
     if !handle.limits().auto_membership {
         return Ok(());
     }

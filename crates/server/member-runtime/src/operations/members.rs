@@ -20,7 +20,7 @@ use membership::{Member, Membership};
 use tokio::time::{Instant as Deadline, sleep};
 
 use crate::{
-    common::{Failure, clock},
+    common::{RpcError, clock},
     handle::Handle,
     peers::client::promote::Promotion,
     status::leadership::time_left,
@@ -30,7 +30,7 @@ use crate::{
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Returns the member that a client wants to add, with a new ID.
-pub fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Member, Failure> {
+pub fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Member, RpcError> {
     new_member_at(clock::since_epoch(), peer_urls, is_learner)
 }
 
@@ -40,16 +40,16 @@ pub(crate) fn new_member_at(
     now: Duration,
     peer_urls: &[String],
     is_learner: bool,
-) -> Result<Member, Failure> {
+) -> Result<Member, RpcError> {
     let peer_urls = membership::urls::parse(peer_urls.iter().map(String::as_str))
-        .map_err(|_| Failure::from(Error::MemberBadUrls))?;
+        .map_err(|_| RpcError::from(Error::MemberBadUrls))?;
 
     let id = membership::member_id(&peer_urls, "", i64::try_from(now.as_nanos()).ok());
     Ok(Member { id, peer_urls, is_learner, ..Member::default() })
 }
 
 /// Adds a member, and returns all members.
-pub async fn add(handle: &Handle, new: &Member) -> Result<Vec<Member>, Failure> {
+pub async fn add(handle: &Handle, new: &Member) -> Result<Vec<Member>, RpcError> {
     let check = || {
         // Members that ignore the limit in the entry would accept what their own flag permits.
         if new.is_learner && handle.shared().membership().is_at_version_limit() {
@@ -67,7 +67,7 @@ pub async fn add(handle: &Handle, new: &Member) -> Result<Vec<Member>, Failure> 
 }
 
 /// Removes a member, and returns the remaining ones.
-pub async fn remove(handle: &Handle, id: MemberId) -> Result<Vec<Member>, Failure> {
+pub async fn remove(handle: &Handle, id: MemberId) -> Result<Vec<Member>, RpcError> {
     let check = || {
         check_strictly(handle, "remove", id, |members, links| {
             reconfig::may_remove(members, id, links)
@@ -87,7 +87,7 @@ pub async fn update(
     handle: &Handle,
     id: MemberId,
     peer_urls: Vec<String>,
-) -> Result<Vec<Member>, Failure> {
+) -> Result<Vec<Member>, RpcError> {
     // etcd accepts any text, and all of its members then crash on a peer without a valid URL.
     if membership::urls::parse(peer_urls.iter().map(String::as_str)).is_err() {
         return Err(Error::MemberBadUrls.into());
@@ -115,7 +115,7 @@ pub async fn promote(
     handle: &Handle,
     id: MemberId,
     token: Option<&HeaderValue>,
-) -> Result<Vec<Member>, Failure> {
+) -> Result<Vec<Member>, RpcError> {
     let promoted = match check_in_sync(handle, id).await {
         Ok(()) => propose_promotion(handle, id).await,
         Err(failure) if failure.is(Error::NotLeader) => {
@@ -127,13 +127,13 @@ pub async fn promote(
 }
 
 /// Fails unless this member is the leader and the learner has caught up with it.
-pub async fn check_in_sync(handle: &Handle, id: MemberId) -> Result<(), Failure> {
+pub async fn check_in_sync(handle: &Handle, id: MemberId) -> Result<(), RpcError> {
     handle.status.catch_up().await?;
     let inspection = handle.proposer.inspect().await.ok_or(Error::Stopped)?;
     Ok(reconfig::learner_in_sync(&inspection.peers, handle.member(), id)?)
 }
 
-async fn propose_promotion(handle: &Handle, id: MemberId) -> Result<Vec<Member>, Failure> {
+async fn propose_promotion(handle: &Handle, id: MemberId) -> Result<Vec<Member>, RpcError> {
     let check =
         || check_strictly(handle, "promote", id, |members, _| reconfig::may_promote(members));
     let mut abandoned = AbandonedPromotion(Some(handle));
@@ -154,8 +154,8 @@ impl Drop for AbandonedPromotion<'_> {
 }
 
 /// Records the result of a promotion in the metrics.
-pub fn count_promotion<T>(handle: &Handle, promoted: Result<T, Failure>) -> Result<T, Failure> {
-    handle.observers().metrics.promoted(promoted.as_ref().err().map(Failure::message));
+pub fn count_promotion<T>(handle: &Handle, promoted: Result<T, RpcError>) -> Result<T, RpcError> {
+    handle.observers().metrics.promoted(promoted.as_ref().err().map(RpcError::message));
     promoted
 }
 
@@ -163,7 +163,7 @@ async fn promote_with_leader(
     handle: &Handle,
     id: MemberId,
     token: Option<&HeaderValue>,
-) -> Result<Vec<Member>, Failure> {
+) -> Result<Vec<Member>, RpcError> {
     let deadline = Deadline::now() + handle.limits().request_timeout;
     let is_learner = || handle.shared().membership().member(id).map(|member| member.is_learner);
     let was_learner = is_learner() == Some(true);
@@ -233,7 +233,7 @@ async fn consult_leader(
     }
 }
 
-fn not_forwarded(leader: &Member) -> Failure {
+fn not_forwarded(leader: &Member) -> RpcError {
     let message = format!(
         "etcdserver: the leader did not complete the promotion, probably because a \
          client certificate cannot be forwarded; send the request to the leader, \
@@ -241,7 +241,7 @@ fn not_forwarded(leader: &Member) -> Failure {
         leader.name,
         leader.client_urls.join(",")
     );
-    Failure::new(Code::FailedPrecondition, message.into())
+    RpcError::new(Code::FailedPrecondition, message.into())
 }
 
 async fn ask_leader(
@@ -272,8 +272,8 @@ async fn ask_leader(
 async fn propose(
     handle: &Handle,
     change: ConfChange,
-    check: impl Fn() -> Result<(), Failure>,
-) -> Result<Vec<Member>, Failure> {
+    check: impl Fn() -> Result<(), RpcError>,
+) -> Result<Vec<Member>, RpcError> {
     handle.proposer.propose_conf_change(change, check, || leader_discards(handle)).await
 }
 
@@ -306,7 +306,7 @@ fn check_strictly(
     what: &str,
     id: MemberId,
     check: impl Fn(&Membership, &Links) -> Result<(), Error>,
-) -> Result<(), Failure> {
+) -> Result<(), RpcError> {
     if !handle.limits().strict_reconfig {
         return Ok(());
     }

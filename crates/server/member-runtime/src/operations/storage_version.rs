@@ -10,7 +10,7 @@ use backend::{Op, schema::meta};
 use membership::Version;
 
 use crate::{
-    common::Failure,
+    common::RpcError,
     disk::{self, StoreHandle},
 };
 
@@ -18,7 +18,7 @@ use crate::{
 const UNRECORDED: Version = Capability::ImpliedStorageVersion.oldest();
 
 /// Returns the storage version, or `None` while the backend is empty. Fails if its row is corrupt.
-pub fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
+pub fn version(handle: &StoreHandle) -> Result<Option<Version>, RpcError> {
     let view = handle.backend.read()?;
     if let Some(recorded) = meta::read_storage_version(&*view)? {
         return Ok(Version::parse(&recorded));
@@ -35,7 +35,7 @@ pub fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
 pub fn follow_cluster(
     handle: &StoreHandle,
     reported: Option<Version>,
-) -> Result<Option<Version>, Failure> {
+) -> Result<Option<Version>, RpcError> {
     let cluster = handle.status.shared.membership().cluster_version();
     let Some(cluster) = cluster.filter(|cluster| *cluster != release::MINIMUM) else {
         return Ok(reported);

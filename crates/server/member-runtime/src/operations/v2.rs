@@ -11,7 +11,7 @@ use v2store::{Code, Event};
 
 use crate::{
     admission,
-    common::{Failure, clock},
+    common::{RpcError, clock},
     handle::Handle,
     proposals::Proposer,
 };
@@ -24,7 +24,7 @@ pub enum V2Failure {
     /// The v2 store rejected the request.
     Store(v2store::Error),
     /// The request did not reach the v2 store.
-    Member(Failure),
+    Member(RpcError),
 }
 
 impl V2Failure {
@@ -37,8 +37,8 @@ impl V2Failure {
     }
 }
 
-impl From<Failure> for V2Failure {
-    fn from(failure: Failure) -> V2Failure {
+impl From<RpcError> for V2Failure {
+    fn from(failure: RpcError) -> V2Failure {
         V2Failure::Member(failure)
     }
 }
@@ -58,7 +58,7 @@ pub async fn propose(handle: &Handle, request: V2Request) -> Result<Arc<Event>, 
     }
 }
 
-async fn through_raft(handle: &Handle, mut request: V2Request) -> Result<Response, Failure> {
+async fn through_raft(handle: &Handle, mut request: V2Request) -> Result<Response, RpcError> {
     let id = handle.proposer.next_id();
     request.id = id;
     if request.time == 0 {
@@ -79,7 +79,7 @@ pub async fn put_cluster_key(
     proposer: &Proposer,
     path: String,
     value: String,
-) -> Result<Response, Failure> {
+) -> Result<Response, RpcError> {
     let id = proposer.next_id();
     let method = V2Method::Put.name().into();
     let request =

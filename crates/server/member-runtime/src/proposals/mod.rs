@@ -31,7 +31,7 @@ use self::waiters::{Ended, Wait, Waiters};
 pub use self::{receipt::Receipt, waiters::Outcome};
 use crate::{
     calls::{self, CallRequest},
-    common::{Failure, Inbox, NodeEvent, Proposal, RequestIds, clock},
+    common::{Inbox, NodeEvent, Proposal, RequestIds, RpcError, clock},
     status::MemberStatus,
     telemetry::Observers,
 };
@@ -189,7 +189,7 @@ impl Proposer {
         who: Identity,
         mut proposal: Proposal,
         as_leader_of: Option<Term>,
-    ) -> Result<Sent<'_>, Failure> {
+    ) -> Result<Sent<'_>, RpcError> {
         self.observers.audit.note(|details| details.is_proposed = true);
         let rewrite = match &mut proposal {
             Proposal::Txn(txn) => Rewrite::apply(txn).map(Box::new),
@@ -215,7 +215,7 @@ impl Proposer {
         data: Bytes,
         kind: Option<RequestKind>,
         as_leader_of: Option<Term>,
-    ) -> Result<Sent<'_>, Failure> {
+    ) -> Result<Sent<'_>, RpcError> {
         let sent = Sent { pending: Some(Pending::new(self, kind)), ..self.wait_for(id) };
         let size = data.len();
         self.status.progress.add_unsynced(size);
@@ -266,7 +266,7 @@ impl Proposer {
     }
 
     /// Keeps a stopping member from beginning work of its own, which would delay its shutdown.
-    pub(crate) fn check_running(&self) -> Result<(), Failure> {
+    pub(crate) fn check_running(&self) -> Result<(), RpcError> {
         match self.status.progress.stopping() {
             true => Err(Error::Stopped.into()),
             false => Ok(()),
@@ -275,19 +275,19 @@ impl Proposer {
 
     /// Applies backpressure: fails while the WAL, the state machine or the backend is too far
     /// behind.
-    pub(crate) fn check_pressure(&self) -> Result<(), Failure> {
+    pub(crate) fn check_pressure(&self) -> Result<(), RpcError> {
         self.check_gap(self.status.limits.apply_gap_max)
     }
 
     /// Applies backpressure to one request. With the PriorityRequest feature gate, lease
     /// revocations tolerate twice the apply lag.
-    pub(crate) fn check_pressure_on(&self, proposal: &Proposal) -> Result<(), Failure> {
+    pub(crate) fn check_pressure_on(&self, proposal: &Proposal) -> Result<(), RpcError> {
         let goes_first = self.status.limits.priority_requests && proposal.revokes();
         let factor = if goes_first { 2 } else { 1 };
         self.check_gap(self.status.limits.apply_gap_max * factor)
     }
 
-    fn check_gap(&self, apply_gap_max: u64) -> Result<(), Failure> {
+    fn check_gap(&self, apply_gap_max: u64) -> Result<(), RpcError> {
         let progress = &self.status.progress;
         // A write that waited for a leader would delay the shutdown of a cluster's last members.
         if progress.refuses_proposals() || progress.leader() == MemberId(0) && progress.stopping() {
@@ -306,7 +306,7 @@ impl Proposer {
     /// Returns the error for a proposal that timed out (`docs/internals/spec/raft-server.md`,
     /// section 2). It may still be applied. Only the node thread can tell that a proposal was never
     /// sent.
-    fn timed_out(&self, began_ms: u64) -> Failure {
+    fn timed_out(&self, began_ms: u64) -> RpcError {
         let grace_ms = 2 * self.status.limits.election_timeout.as_millis() as u64;
         let since = self.status.progress.leader_since_ms();
         if since != 0 && began_ms < since && since - began_ms < grace_ms {

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Outcome, Proposer};
 use crate::common::{
-    Failure, NodeEvent,
+    NodeEvent, RpcError,
     node_event::{self, Inspection},
 };
 
@@ -29,9 +29,9 @@ impl Proposer {
     pub(crate) async fn propose_conf_change<F: Future<Output = bool>>(
         &self,
         mut change: ConfChange,
-        check: impl Fn() -> Result<(), Failure>,
+        check: impl Fn() -> Result<(), RpcError>,
         leader_discards: impl Fn() -> F,
-    ) -> Result<Vec<Member>, Failure> {
+    ) -> Result<Vec<Member>, RpcError> {
         let progress = &self.status.progress;
         if progress.stopping() {
             return Err(Error::Stopped.into());
@@ -75,7 +75,7 @@ impl Proposer {
         &self,
         mut change: ConfChange,
         seen: &raft_node::Status,
-    ) -> Result<Vec<Member>, Failure> {
+    ) -> Result<Vec<Member>, RpcError> {
         change.id = self.next_id();
         let proposed = (change.r#type(), change.node_id);
         let sent = self.wait_for(change.id);
@@ -90,7 +90,7 @@ impl Proposer {
         &self,
         (kind, id): (ConfChangeType, u64),
         outcome: Outcome,
-    ) -> Result<Vec<Member>, Failure> {
+    ) -> Result<Vec<Member>, RpcError> {
         let members = members_in(outcome)?;
         tracing::info!(
             "local-member-id" = %self.status.member,
@@ -103,7 +103,7 @@ impl Proposer {
 
     /// Transfers leadership to `target`, and waits up to `limit` until this member sees it as the
     /// leader. The caller must have checked that the target is a voter.
-    pub async fn transfer_leader(&self, target: MemberId, limit: Duration) -> Result<(), Failure> {
+    pub async fn transfer_leader(&self, target: MemberId, limit: Duration) -> Result<(), RpcError> {
         let from = self.status.progress.leader();
         tracing::info!(
             "local-member-id" = %self.status.member,
@@ -115,7 +115,7 @@ impl Proposer {
         let arrived = self.status.progress.wait_leader(|leader| leader == target);
         if timeout(limit, arrived).await.is_err() {
             let message = "etcdserver: request timed out, leader transfer took too long".into();
-            return Err(Failure::new(Code::Unknown, message));
+            return Err(RpcError::new(Code::Unknown, message));
         }
         tracing::info!(
             "local-member-id" = %self.status.member,
@@ -163,7 +163,7 @@ impl Proposer {
                 sleep(self.status.limits.heartbeat).await;
             }
             let message = Error::UnhealthyCluster.message().into();
-            Err(Failure::new(Code::Unavailable, message))
+            Err(RpcError::new(Code::Unavailable, message))
         };
         let transferred = tokio::select! {
             transferred = self.transfer_leader(transferee, limit) => transferred,
@@ -187,7 +187,7 @@ impl Proposer {
     }
 }
 
-fn members_in(outcome: Outcome) -> Result<Vec<Member>, Failure> {
+fn members_in(outcome: Outcome) -> Result<Vec<Member>, RpcError> {
     match outcome? {
         Response::Members(members) => Ok(members),
         other => panic!("the result of a membership change is a list of members, not {other:?}"),

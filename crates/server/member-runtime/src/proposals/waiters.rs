@@ -14,12 +14,12 @@ use tokio::sync::oneshot;
 
 use executor::{JobBatch, ThreadQueue};
 
-use crate::common::Failure;
+use crate::common::RpcError;
 
 const SHARDS: usize = 16;
 
 /// The outcome of a proposal: the state machine's response, or the reason why there is none.
-pub type Outcome = Result<apply::Response, Failure>;
+pub type Outcome = Result<apply::Response, RpcError>;
 
 /// One-shot channels by request ID. The map is sharded so that clients and the apply thread rarely
 /// contend.

@@ -19,7 +19,7 @@ use super::{
     payer::Payer,
     pool::RangeReaders,
 };
-use crate::common::Failure;
+use crate::common::RpcError;
 
 const FIRST_CHUNK_KEYS: usize = 10;
 /// The memory at which a chunk ends before it has all its keys.
@@ -49,7 +49,7 @@ struct Chunk {
 }
 
 impl Chunk {
-    fn push(&mut self, value: Value) -> Result<(), Failure> {
+    fn push(&mut self, value: Value) -> Result<(), RpcError> {
         self.size.add(value.length());
         self.memory += SELECTED_KEY_BYTES + value.length();
         self.kvs.push(match value {
@@ -80,7 +80,7 @@ impl RangeReaders {
         store: &Arc<Store>,
         query: RangeQuery,
         target_bytes: usize,
-    ) -> Result<Pages<(RangeResult, bool)>, Failure> {
+    ) -> Result<Pages<(RangeResult, bool)>, RpcError> {
         let pin = store.pin(query.revision)?;
         let paid = Payer::current().map(|payer| payer.respond(pin.revision));
         let chunks = Chunks {
@@ -118,7 +118,7 @@ impl Source for Chunks {
         &mut self,
         store: &Store,
         meter: &mut Meter,
-    ) -> Result<Option<(Self::Page, usize)>, Failure> {
+    ) -> Result<Option<(Self::Page, usize)>, RpcError> {
         let Filled::Complete(result) = self.fill(store, meter)? else { return Ok(None) };
         let Chunk { kvs, size, memory } = std::mem::take(&mut self.unfinished);
         self.keys_max = next_keys_max(size, self.target_bytes);
@@ -130,7 +130,7 @@ impl Source for Chunks {
 
 impl Chunks {
     /// Moves key-values into the unfinished chunk.
-    fn fill(&mut self, store: &Store, meter: &mut Meter) -> Result<Filled, Failure> {
+    fn fill(&mut self, store: &Store, meter: &mut Meter) -> Result<Filled, RpcError> {
         if self.cursor.is_none() {
             self.cursor = store.cursor(&self.query, meter)?;
         }

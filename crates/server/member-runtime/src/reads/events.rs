@@ -20,7 +20,7 @@ use super::{
     pool::RangeReaders,
 };
 use crate::{
-    common::{Failure, fatal},
+    common::{RpcError, fatal},
     status::MemberStatus,
 };
 
@@ -61,7 +61,7 @@ impl Source for Pieces {
         &mut self,
         store: &Store,
         meter: &mut Meter,
-    ) -> Result<Option<(Self::Page, usize)>, Failure> {
+    ) -> Result<Option<(Self::Page, usize)>, RpcError> {
         self.fill(&history(store)).map_err(failure)?;
         let next = Vec::from_iter(self.next_values().take(250));
         if !next.is_empty() && store.prepare(next.into_iter(), meter) == 0 {
@@ -74,7 +74,7 @@ impl Source for Pieces {
     }
 }
 
-fn failure(error: HistoryError) -> Failure {
+fn failure(error: HistoryError) -> RpcError {
     match error {
         HistoryError::Compacted { .. } => Error::Compacted.into(),
         HistoryError::Diverged => Error::Corrupt.into(),

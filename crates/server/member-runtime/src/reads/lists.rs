@@ -8,7 +8,7 @@ use mvcc::{Cursor, ListSize, Meter, Pin, RangeResult, Store, Value};
 use super::pages::{PAGE_BYTES, PAGE_KEYS, Pages, Source, bytes_of};
 use crate::{
     calls::{Reservation, Share},
-    common::Failure,
+    common::RpcError,
 };
 
 /// A result, and the key-values that it lacks because they are sent in pages.
@@ -109,7 +109,7 @@ impl Lists {
 
     /// Returns the next key-values, which the caller must count against the memory budget before it
     /// waits. They may belong to several lists. It is an error to ask for more than the lists have.
-    pub async fn next_page(&mut self) -> Result<Vec<Value>, Failure> {
+    pub async fn next_page(&mut self) -> Result<Vec<Value>, RpcError> {
         if let Some(page) = self.kept.pop_front() {
             let bytes = bytes_of(&page);
             if let Some(share) = &mut self.share {
@@ -121,9 +121,9 @@ impl Lists {
         let text = "etcdserver: the response has fewer keys than were counted";
         let page = match &mut self.second_pass {
             Some(pages) => pages.next().await,
-            None => Err(Failure::new(Code::Internal, text.into())),
+            None => Err(RpcError::new(Code::Internal, text.into())),
         };
-        if self.is_of_write { page.map_err(Failure::after_write) } else { page }
+        if self.is_of_write { page.map_err(RpcError::after_write) } else { page }
     }
 
     /// Returns the resources that the response holds.
@@ -157,7 +157,7 @@ impl Source for SecondPass {
         &mut self,
         store: &Store,
         meter: &mut Meter,
-    ) -> Result<Option<(Self::Page, usize)>, Failure> {
+    ) -> Result<Option<(Self::Page, usize)>, RpcError> {
         let mut page = Vec::new();
         let mut bytes = 0;
         let keys_max = meter.keys + PAGE_KEYS;

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     calls::{self, Need, Reservation, Share, Turn},
-    common::Failure,
+    common::RpcError,
 };
 
 /// The ranges of a transaction share a turn and a change of threads until they have this cost.
@@ -53,7 +53,7 @@ pub(super) async fn read(
     store: &Arc<Store>,
     queries: &[RangeQuery],
     pin: Option<Arc<Pin>>,
-) -> Result<Read<Vec<RangeResult>>, Failure> {
+) -> Result<Read<Vec<RangeResult>>, RpcError> {
     let payer = Payer::current();
     let named = queries.iter().map(|query| query.revision).filter(|revision| *revision > 0).min();
     let pin = pin.map_or_else(|| store.pin(named.unwrap_or(0)).map(Arc::new), Ok)?;
@@ -207,7 +207,7 @@ impl FirstPass {
         mut self,
         readers: &RangeReaders,
         queries: &[RangeQuery],
-    ) -> Result<FirstPass, Failure> {
+    ) -> Result<FirstPass, RpcError> {
         while self.ranges.len() < queries.len() && self.needed_to_sort.is_none() {
             if self.current.is_none() && self.batch.is_empty() {
                 self.begin_batch(readers, &queries[self.ranges.len()..]).await;
@@ -261,7 +261,7 @@ impl FirstPass {
         self.total + self.current.as_ref().map_or(0, |(_, size)| size.bytes)
     }
 
-    fn check_length(&self) -> Result<(), Failure> {
+    fn check_length(&self) -> Result<(), RpcError> {
         if self.length() <= MESSAGE_BYTES_MAX {
             return Ok(());
         }
@@ -269,7 +269,7 @@ impl FirstPass {
             "etcdserver: the response would have more than {MESSAGE_BYTES_MAX} bytes, which is \
              the limit of a gRPC message; request fewer keys at a time"
         );
-        Err(Failure::new(Code::OutOfRange, text.into()))
+        Err(RpcError::new(Code::OutOfRange, text.into()))
     }
 
     /// Advances over the batch until other reads are due, or until it must wait.

@@ -46,7 +46,7 @@ pub use self::{
 use self::{measure::BATCH_COST, payer::take_turn};
 use crate::{
     calls::{self, Need},
-    common::Failure,
+    common::RpcError,
 };
 
 /// The keys and bytes that a connection's thread reads for one request.
@@ -86,7 +86,7 @@ impl RangeReaders {
         self: &Arc<Self>,
         store: &Arc<Store>,
         query: RangeQuery,
-    ) -> Result<Read<RangeResult>, Failure> {
+    ) -> Result<Read<RangeResult>, RpcError> {
         let queries = std::slice::from_ref(&query);
         let read = |meter: &mut Meter| Ok(store.range_within(&query, meter)?.map(|it| [it]));
         if let Some(read) = self.short(store, queries, read).await? {
@@ -109,7 +109,7 @@ impl RangeReaders {
         store: &Arc<Store>,
         queries: &[RangeQuery],
         pin: Option<Arc<Pin>>,
-    ) -> Result<Read<Vec<RangeResult>>, Failure> {
+    ) -> Result<Read<Vec<RangeResult>>, RpcError> {
         let read = |meter: &mut Meter| {
             let mut results = Vec::with_capacity(queries.len());
             for query in queries {
@@ -134,7 +134,7 @@ impl RangeReaders {
         store: &Arc<Store>,
         revision: i64,
         txn: &TxnRequest,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RpcError> {
         let mut by_range = BTreeMap::<_, TxnRequest>::new();
         for compare in &txn.compare {
             if !compare.range_end.is_empty() {

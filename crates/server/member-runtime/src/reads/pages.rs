@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     calls::{Limit, Reservation},
-    common::Failure,
+    common::RpcError,
 };
 
 /// The size of the key-values that are read, encoded and sent at a time.
@@ -60,10 +60,10 @@ pub trait Source: Send + 'static {
         &mut self,
         store: &Store,
         meter: &mut Meter,
-    ) -> Result<Option<(Self::Page, usize)>, Failure>;
+    ) -> Result<Option<(Self::Page, usize)>, RpcError>;
 }
 
-type Item<T> = Result<(T, Option<Reservation>), Failure>;
+type Item<T> = Result<(T, Option<Reservation>), RpcError>;
 
 /// The pages of a [`Source`]. Dropping this drops the source, and lets the next response take
 /// memory beyond the budget, so it must be kept until the last page has been sent.
@@ -77,8 +77,8 @@ pub struct Pages<T> {
 impl<T> Pages<T> {
     /// Returns the next page, which the caller must count against the memory budget before it
     /// waits. It is an error to ask for more than the source has.
-    pub async fn next(&mut self) -> Result<T, Failure> {
-        let missing = Failure::new(Code::Internal, "etcdserver: the response ended early".into());
+    pub async fn next(&mut self) -> Result<T, RpcError> {
+        let missing = RpcError::new(Code::Internal, "etcdserver: the response ended early".into());
         self.wanted.send_replace(self.taken + 1);
         let (page, _memory) = self.pages.recv().await.ok_or(missing)??;
         self.taken += 1;
@@ -91,7 +91,7 @@ impl Payer {
     pub fn report_compacted(&self) -> Error {
         let text =
             "aborted a slowly read response, because a compaction had to remove its revision";
-        self.connection.refuse(Limit::Stalled, Failure::new(Code::Internal, text.into()));
+        self.connection.refuse(Limit::Stalled, RpcError::new(Code::Internal, text.into()));
         Error::Compacted
     }
 }
@@ -136,8 +136,8 @@ struct Pager {
 
 /// Why a source was not read to its end.
 enum Abort {
-    Memory(Failure),
-    Read(Failure),
+    Memory(RpcError),
+    Read(RpcError),
 }
 
 impl Pager {
@@ -198,7 +198,7 @@ impl Pager {
         &mut self,
         number: u64,
         source: &mut impl Source,
-    ) -> Result<Option<Reservation>, Failure> {
+    ) -> Result<Option<Reservation>, RpcError> {
         let Some(Paid { response, .. }) = &mut self.paid else { return Ok(None) };
         let plenty = source.plan_page(false);
         let mut memory = response.try_reserve_ahead(plenty);
@@ -214,7 +214,7 @@ impl Pager {
     }
 
     /// Logs why a response ends early, and returns its error.
-    fn report<S: Source>(self, abort: Abort) -> Failure {
+    fn report<S: Source>(self, abort: Abort) -> RpcError {
         let failure = match abort {
             Abort::Memory(refusal) => return refusal.with_code(S::WITHOUT_MEMORY),
             Abort::Read(failure) => failure,

@@ -4,7 +4,7 @@ use api::error::Error;
 use executor::{Workers, priority};
 
 use super::loader::Loader;
-use crate::common::Failure;
+use crate::common::RpcError;
 
 /// The threads for long reads. They stop when this is dropped.
 pub struct RangeReaders {
@@ -29,7 +29,7 @@ impl RangeReaders {
     pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RpcError> {
         #[cfg(test)]
         self.jobs.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         self.readers.run(work).await.ok_or_else(|| Error::Stopped.into())

@@ -77,7 +77,7 @@ async fn begin(
     connection: &Arc<Connection>,
     store: &Arc<Store>,
     queries: &[RangeQuery],
-) -> Result<Read<Vec<RangeResult>>, Failure> {
+) -> Result<Read<Vec<RangeResult>>, RpcError> {
     let record = Record::new(connection.clone(), crate::calls::CallKind::Unknown, false);
     calls::within(record, measure::read(&readers(), store, queries, None)).await.0
 }
@@ -85,7 +85,7 @@ async fn begin(
 /// Puts the key-values of the lists into their results, and checks their measured sizes.
 async fn complete(
     Read { result: mut results, lists }: Read<Vec<RangeResult>>,
-) -> Result<Vec<RangeResult>, Failure> {
+) -> Result<Vec<RangeResult>, RpcError> {
     let Some(mut lists) = lists else { return Ok(results) };
     let mut sizes = lists.sizes.clone().into_iter();
     let mut page = Vec::new().into_iter();

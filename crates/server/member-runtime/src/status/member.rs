@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{connections::Connections, events::MemberEvents, progress::Progress};
 use crate::{
-    common::{Failure, clock::Clock},
+    common::{RpcError, clock::Clock},
     limits::Limits,
 };
 
@@ -69,7 +69,7 @@ impl MemberStatus {
 
     /// Waits until `deadline` for a leader, and returns its membership record. Fails if it has no
     /// peer URLs.
-    pub async fn wait_leader(&self, deadline: Instant) -> Result<Member, Failure> {
+    pub async fn wait_leader(&self, deadline: Instant) -> Result<Member, RpcError> {
         let mut leader = self.progress.watch_leader();
         loop {
             let id = MemberId(*leader.borrow_and_update());
@@ -90,7 +90,7 @@ impl MemberStatus {
             };
             tokio::select! {
                 changed = timeout_at(deadline, change) => {
-                    changed.map_err(|_| Failure::from(Error::NoLeader))?;
+                    changed.map_err(|_| RpcError::from(Error::NoLeader))?;
                 }
                 () = self.progress.wait_stopping() => return Err(Error::Stopped.into()),
             }
@@ -115,7 +115,7 @@ impl MemberStatus {
 
     /// Waits up to a second until this member has applied everything that is committed now. Lease
     /// requests need this.
-    pub async fn catch_up(&self) -> Result<(), Failure> {
+    pub async fn catch_up(&self) -> Result<(), RpcError> {
         let committed = self.progress.committed();
         if self.progress.applied() >= committed {
             return Ok(());

@@ -19,7 +19,7 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    common::{Failure, fatal},
+    common::{RpcError, fatal},
     handle::Handle,
     peers,
 };
@@ -78,7 +78,7 @@ impl JobRunner for Workers {
                 handle.proposer.waiters.deliver([(ticket, Err(failure))]);
             }
             Job::Expired(ticket) => {
-                handle.proposer.waiters.deliver([(ticket, Err(Failure::DEADLINE))]);
+                handle.proposer.waiters.deliver([(ticket, Err(RpcError::DEADLINE))]);
             }
             Job::Unknown(ticket) => {
                 let failure = api::error::Error::TimeoutDueToLeaderFail.into();

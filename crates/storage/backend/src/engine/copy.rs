@@ -143,13 +143,13 @@ impl Copy {
     /// Runs `work` in a write transaction of the copy, which a failure of the source aborts too.
     fn write(
         &self,
-        mut work: impl FnMut(&mut RwTxn<'_>) -> Result<(), Failure>,
+        mut work: impl FnMut(&mut RwTxn<'_>) -> Result<(), CopyError>,
     ) -> Result<(), Error> {
         let mut of_source = None;
         let written = self.target.write(|txn| {
             work(txn).map_err(|failure| match failure {
-                Failure::Engine(error) => error,
-                Failure::Source(error) => {
+                CopyError::Engine(error) => error,
+                CopyError::Source(error) => {
                     of_source = Some(error);
                     MdbError::Corrupted.into()
                 }
@@ -160,7 +160,7 @@ impl Copy {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum CopyError {
     #[error(transparent)]
     Source(#[from] Error),
     #[error(transparent)]
@@ -205,7 +205,7 @@ impl Table {
         position: usize,
         txn: &mut RwTxn<'_>,
         budget: usize,
-    ) -> Result<usize, Failure> {
+    ) -> Result<usize, CopyError> {
         let bucket = bucket_at(position);
         let above = if self.mark.is_empty() { Vec::new() } else { [&self.mark[..], &[0]].concat() };
         let mut cursor = source.cursor(position, bucket, &above)?;

@@ -46,21 +46,21 @@ use super::{
 };
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, UNREADABLE_WAL},
+    verdict::{Check, RunError, UNREADABLE_WAL},
 };
 
 /// The election timeout, which is ten ticks of 100 ms.
 pub(super) const ELECTION_MS: u64 = 1_000;
 
 impl Live {
-    pub(super) fn start(identity: Identity, disk: Disk, seed: u64) -> Result<Live, Failure> {
+    pub(super) fn start(identity: Identity, disk: Disk, seed: u64) -> Result<Live, RunError> {
         ran(Check::Restart);
         Live::boot(identity, disk, seed).map_err(|error| match error.downcast() {
             Ok(failure) => *failure,
             Err(error) if error.is::<wal::Error>() => {
-                Failure::new(Check::Restart, error).at(UNREADABLE_WAL)
+                RunError::new(Check::Restart, error).at(UNREADABLE_WAL)
             }
-            Err(error) => Failure::new(Check::Restart, error),
+            Err(error) => RunError::new(Check::Restart, error),
         })
     }
 
@@ -105,7 +105,7 @@ impl Live {
 
         let (machine, (applied, applied_term)) = open_machine(&identity, &disk, backend.clone())?;
         reversible::check_swap(&identity, &disk, &machine)
-            .map_err(|error| Failure::new(Check::Rollback, error))?;
+            .map_err(|error| RunError::new(Check::Rollback, error))?;
         let mirror = reversible::open(&identity, fs.clone(), &*backend, &log.outline)?;
 
         hard_state.commit = hard_state.commit.max(applied.0);
@@ -189,14 +189,14 @@ fn open_machine(
     identity: &Identity,
     disk: &Disk,
     backend: Arc<dyn Backend>,
-) -> Result<(StateMachine, (RaftIndex, Term)), Failure> {
+) -> Result<(StateMachine, (RaftIndex, Term)), RunError> {
     let config = apply::Config {
         quota_bytes: identity.quota_bytes.map_or(-1, |bytes| bytes as i64),
         recent: identity.tuning.recent,
         ..apply::Config::new(identity.member, identity.cluster)
     };
     StateMachine::open_from(backend, config, Some(&checkpoints::dir(&disk.index)))
-        .map_err(|error| Failure::new(Check::Restart, error))
+        .map_err(|error| RunError::new(Check::Restart, error))
 }
 
 /// Decides whether the WAL and the backend belong together, as the server's start does.

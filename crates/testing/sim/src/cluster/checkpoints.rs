@@ -9,7 +9,7 @@ use vfs::mem::MemFs;
 
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
@@ -17,7 +17,7 @@ pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
 }
 
 /// Checks a key space that was just opened, and returns whether it was loaded from a checkpoint.
-pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, Failure> {
+pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, RunError> {
     match &store.origin {
         Origin::Rows => Ok(false),
         Origin::Refused(error) => {
@@ -25,7 +25,7 @@ pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, Fa
         }
         Origin::Checkpoint { .. } => {
             let rebuilt =
-                Store::open(backend).map_err(|error| Failure::new(Check::Restart, error))?.store;
+                Store::open(backend).map_err(|error| RunError::new(Check::Restart, error))?.store;
 
             ran(Check::Checkpoints);
             let differs = "the index from the checkpoint differs from that of the rows";

@@ -16,7 +16,7 @@ use mvcc::RangeResult;
 use super::{client::Claim, clocks::Clocks};
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 pub(super) enum Call {
@@ -184,7 +184,7 @@ impl History {
         entry: Entry,
         ops: &[Op],
         at_us: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let hash = hash_ops(ops);
         let index = entry.index;
         if index == self.committed() + 1 {

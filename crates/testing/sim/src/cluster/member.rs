@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     tally::{Strike, struck},
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
 /// The most syncs that a snapshot from the leader and the following Ready need.
@@ -75,7 +75,7 @@ pub(super) enum Output {
     /// The leader transfers leadership to this member, because of its priority.
     Yielding(MemberId),
     /// Something has failed that does not stop the member, such as reading a snapshot.
-    Failed(Failure),
+    Failed(RunError),
     /// Raft has refused a message from this member.
     Refused(MemberId, Refusal),
     /// This many bytes of the quota are left for the request with this ID.
@@ -112,7 +112,7 @@ pub(super) struct Ended {
     /// The events that occurred during the stop.
     pub(super) outputs: Vec<Output>,
     /// The final applied index.
-    pub(super) applied: Result<RaftIndex, Failure>,
+    pub(super) applied: Result<RaftIndex, RunError>,
     /// Whether an injected disk fault has caused its failure.
     pub(super) is_injected: bool,
 }
@@ -187,7 +187,7 @@ impl Live {
     }
 
     /// Passes an input to `Consensus`. In the inline mode, it is queued until the next `write`.
-    pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), RunError> {
         if let Input::Propose { ticket, .. } = &input {
             self.workers.env.waiting.insert(*ticket);
         }
@@ -212,7 +212,7 @@ impl Live {
 
     /// Runs `Consensus` until it has nothing more to do. In the inline mode, `write` does that
     /// instead.
-    pub(super) fn settle(&mut self, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn settle(&mut self, now_ms: u64) -> Result<(), RunError> {
         self.workers.env.now_ms = now_ms;
         while !self.workers.inline {
             self.consensus.settle(now_ms, &mut self.workers)?;
@@ -236,7 +236,7 @@ impl Live {
     }
 
     /// Receives a message from another member. If it carries a database, that is stored first.
-    pub(super) fn receive(&mut self, packet: Packet, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn receive(&mut self, packet: Packet, now_ms: u64) -> Result<(), RunError> {
         if !self.workers.env.admit(&packet)? {
             return Ok(());
         }
@@ -245,7 +245,7 @@ impl Live {
 
     /// Runs the queued WAL jobs, and reports to `Consensus` what is durable. In the inline mode, it
     /// runs the single thread up to its next sync.
-    pub(super) fn write(&mut self, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn write(&mut self, now_ms: u64) -> Result<(), RunError> {
         self.workers.env.now_ms = now_ms;
         if !self.is_busy {
             for input in std::mem::take(&mut self.inputs) {
@@ -264,14 +264,14 @@ impl Live {
     }
 
     /// Runs one job of the state machine.
-    pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), RunError> {
         self.workers.env.now_ms = now_ms;
         self.workers.apply()?;
         self.settle(now_ms)
     }
 
     /// Runs all pending WAL and apply jobs, and returns the events.
-    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, Failure> {
+    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, RunError> {
         while self.must_write() || self.must_apply() || self.workers.chore.is_some() {
             self.workers.run_chore()?;
             if self.must_write() {
@@ -303,7 +303,7 @@ impl Live {
     }
 
     /// Commits the window.
-    pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), RunError> {
         self.workers.await_wal()?;
         self.workers.env.flush()?;
         self.settle(now_ms)
@@ -366,7 +366,7 @@ impl Live {
         let done = workers.finish();
         let applied = workers.apply.at().0;
         let Workers { wal, mut env, .. } = workers;
-        let closed = wal.close().map_err(|error| Failure::new(Check::Storage, error));
+        let closed = wal.close().map_err(|error| RunError::new(Check::Storage, error));
         let applied = done.and(closed).map(|()| applied);
         let is_injected = applied.as_ref().is_err_and(|fatal| env.excuse_injected(fatal));
         Ended { disk: env.disk.after_crash(Some(seed)), outputs: env.outputs, applied, is_injected }
@@ -391,7 +391,7 @@ impl Live {
     }
 
     /// Like `hash`, for a backend that may be corrupt.
-    pub(super) fn try_hash(&self) -> Result<u32, Failure> {
+    pub(super) fn try_hash(&self) -> Result<u32, RunError> {
         Ok(backend::hash_all(&*self.workers.env.backend.read()?)?)
     }
 

@@ -34,7 +34,7 @@ use super::{
 use crate::{
     allowance::Allowance,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The most ticks that an election may take.
@@ -72,11 +72,12 @@ struct Run {
     report: Report,
 }
 
-pub fn run(seed: u64) -> Result<Report, Failure> {
+pub fn run(seed: u64) -> Result<Report, RunError> {
     let origin = ORIGINS[seed as usize % ORIGINS.len()];
     let mut run = Run { rng: StdRng::seed_from_u64(seed), requests: 0, report: Report::default() };
     run.mix(origin).map_err(|error| {
-        let failure = error.downcast().map_or_else(|it| Failure::new(Check::Storage, it), |it| *it);
+        let failure =
+            error.downcast().map_or_else(|it| RunError::new(Check::Storage, it), |it| *it);
         failure.at(format!("{origin:?}"))
     })?;
     Ok(run.report)
@@ -170,7 +171,7 @@ impl Run {
         let verdict = boot::pairing(&disk.fs, &*backend, &read)?;
         let outcome = truth.accepts(verdict).ok_or_else(|| {
             let what = format!("the verdict at entry {applied} is wrong: {verdict:?}");
-            Failure::new(Check::Pairing, what)
+            RunError::new(Check::Pairing, what)
         })?;
         self.count(outcome);
 

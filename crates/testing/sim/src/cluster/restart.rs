@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The most ticks that an election or a commit may take.
@@ -29,7 +29,7 @@ const TICKS_MAX: usize = 200;
 const POWER_LOSSES: u64 = 16;
 
 /// Fails if the power loss can destroy an entry that the follower has acknowledged.
-pub fn kill_then_lose_power() -> Result<(), Failure> {
+pub fn kill_then_lose_power() -> Result<(), RunError> {
     let mut both = [start(1, Disk::in_memory())?, start(2, Disk::in_memory())?];
     run_until(&mut both, |both| {
         both.iter().any(Live::leads) && both.iter().all(|it| it.applied() == last(it))
@@ -63,7 +63,7 @@ pub fn kill_then_lose_power() -> Result<(), Failure> {
     Ok(())
 }
 
-fn start(id: u64, disk: Disk) -> Result<Live, Failure> {
+fn start(id: u64, disk: Disk) -> Result<Live, RunError> {
     let identity = Identity {
         member: MemberId(id),
         cluster: CLUSTER,
@@ -80,7 +80,7 @@ fn last(member: &Live) -> RaftIndex {
 
 /// Lets one member finish its work, and passes its messages to the other. Returns whether there
 /// were any.
-fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Failure> {
+fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, RunError> {
     while from.must_write() || from.must_apply() {
         from.write(0)?;
         from.apply(0)?;
@@ -96,7 +96,7 @@ fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Failure> {
 }
 
 /// Runs both members without faults until a condition holds after a tick.
-fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Result<(), Failure> {
+fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Result<(), RunError> {
     for _ in 0..TICKS_MAX {
         let [one, other] = &mut *both;
         one.handle(Input::Tick, 0)?;

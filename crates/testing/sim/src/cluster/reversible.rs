@@ -27,7 +27,7 @@ use super::{
 use crate::{
     allowance::Allowance,
     tally::{excuse, ran},
-    verdict::{Check, Failure, UNREADABLE_WAL, fail},
+    verdict::{Check, RunError, UNREADABLE_WAL, fail},
 };
 
 /// Opens the mirror of a starting member, if the run has reversible members.
@@ -104,7 +104,7 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
 
 impl Live {
     /// Checks that etcd can read the WAL of a member that has just started.
-    pub(super) fn check_wal_for_etcd(&self) -> Result<(), Failure> {
+    pub(super) fn check_wal_for_etcd(&self) -> Result<(), RunError> {
         let env = &self.workers.env;
         let Some(mirror) = &env.mirror else { return Ok(()) };
         ran(Check::Rollback);
@@ -119,7 +119,7 @@ impl Live {
 
     /// Checks that the snapshot at which a member has just started has its file. oxetcd can do
     /// without that, but etcd up to 3.6 reads the members from it.
-    pub(super) fn check_snapshot_file(&self) -> Result<(), Failure> {
+    pub(super) fn check_snapshot_file(&self) -> Result<(), RunError> {
         let fs = &self.workers.env.disk.fs;
         let newest = Wal::newest_snapshots(fs, &wal_dir()).unwrap_or_default().pop();
         let Some(record) = newest.filter(|record| record.index > 0) else { return Ok(()) };
@@ -133,7 +133,7 @@ impl Live {
     }
 
     /// Takes a step of the mirror. The disk is full for one second in every 13.
-    pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), RunError> {
         let applied = self.applied();
         let env = &mut self.workers.env;
         let Some(mut mirror) = env.mirror.take() else { return Ok(()) };
@@ -162,7 +162,7 @@ impl Live {
         match step {
             Some(Step::Renewed) => env.outputs.push(Output::Counted("renewals of etcd's database")),
             Some(Step::Failed(error)) => {
-                env.report(Failure::new(Check::Storage, error).at("renewing etcd's database"))
+                env.report(RunError::new(Check::Storage, error).at("renewing etcd's database"))
             }
             _ => {}
         }
@@ -172,7 +172,7 @@ impl Live {
             ran(Check::Rollback);
             match facts.is_disk_full {
                 true => excuse(Allowance::NoSpaceForRollback),
-                false => env.report(Failure::new(Check::Rollback, why)),
+                false => env.report(RunError::new(Check::Rollback, why)),
             }
         }
         if env.disk.is_swappable
@@ -187,14 +187,14 @@ impl Live {
     }
 }
 
-fn reported_wal_error(mirror: &Mirror) -> Option<Failure> {
+fn reported_wal_error(mirror: &Mirror) -> Option<RunError> {
     let error = mirror.status.wal_error.as_ref()?;
-    Some(Failure::new(Check::Rollback, format!("{UNREADABLE_WAL}: {error:?}")))
+    Some(RunError::new(Check::Rollback, format!("{UNREADABLE_WAL}: {error:?}")))
 }
 
 struct Host<'a> {
     env: &'a mut Environment,
-    flushed: Result<(), Failure>,
+    flushed: Result<(), RunError>,
 }
 
 impl Member for Host<'_> {

@@ -12,7 +12,7 @@ use mvcc::{Size, SizeStep};
 
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// Patterns that match the keys of the simulated clients.
@@ -20,7 +20,7 @@ const PATTERNS: [&[u8]; 7] = [b"a", b"*/", b"b", b"ab", b"~", b"\0", b"~lock/"];
 const TABLE_BYTES: usize = 1 << 20;
 
 /// Does some work on the sizes of a member, and sometimes checks them. `choice` is arbitrary.
-pub(super) fn step(parts: Parts<'_>, choice: u64) -> Result<(), Failure> {
+pub(super) fn step(parts: Parts<'_>, choice: u64) -> Result<(), RunError> {
     let choice = choice.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     let is_tracked = parts.store.sizes().is_tracked();
     if choice.is_multiple_of(if is_tracked { 64 } else { 4 }) {
@@ -35,7 +35,7 @@ pub(super) fn step(parts: Parts<'_>, choice: u64) -> Result<(), Failure> {
 }
 
 /// Completes the count of a member that has nothing left to commit or compact, and checks it.
-pub(super) fn finish(parts: Parts<'_>) -> Result<(), Failure> {
+pub(super) fn finish(parts: Parts<'_>) -> Result<(), RunError> {
     parts.store.track_sizes(PATTERNS.into_iter().skip(3).map(Bytes::from_static), TABLE_BYTES);
     while parts.store.count_sizes(1000)? == SizeStep::Advanced {}
     if !is_comparable(&parts) {
@@ -51,7 +51,7 @@ fn is_comparable(Parts { store, window, .. }: &Parts<'_>) -> bool {
     is_settled && sizes.is_complete(None) && !sizes.is_counting()
 }
 
-fn compare(Parts { store, backend, .. }: Parts<'_>) -> Result<(), Failure> {
+fn compare(Parts { store, backend, .. }: Parts<'_>) -> Result<(), RunError> {
     let sizes = store.sizes();
     let mut rows = Vec::new();
     backend.read()?.scan(Bucket::Key, b"", &mut |stored, value| {
@@ -82,7 +82,7 @@ fn compare(Parts { store, backend, .. }: Parts<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn check_size(name: &[u8], got: Size, expected: Size) -> Result<(), Failure> {
+fn check_size(name: &[u8], got: Size, expected: Size) -> Result<(), RunError> {
     if got == expected {
         return Ok(());
     }

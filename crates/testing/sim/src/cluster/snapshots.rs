@@ -25,13 +25,13 @@ use super::{
 };
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 impl Environment {
     /// Prepares a message for the network. A `MsgSnap` carries a snapshot of the backend. If the
     /// backend cannot be read, the transfer fails and this returns `None`.
-    pub(super) fn packet(&mut self, mut message: Message) -> Result<Option<Packet>, Failure> {
+    pub(super) fn packet(&mut self, mut message: Message) -> Result<Option<Packet>, RunError> {
         if received::announced(&message).is_none() {
             return Ok(Some(Packet { message, database: None, timeline: None }));
         }
@@ -56,7 +56,9 @@ impl Environment {
             Ok(chunks) => {
                 return Ok(Some(Packet { message, database: Some(chunks), timeline: None }));
             }
-            Err(error) => self.report(Failure::new(Check::Storage, error).at("reading a snapshot")),
+            Err(error) => {
+                self.report(RunError::new(Check::Storage, error).at("reading a snapshot"))
+            }
         }
         let to = MemberId(message.to);
         self.feedback.push(Feedback::Input(Input::SnapshotStatus { to, delivered: false }));
@@ -65,13 +67,13 @@ impl Environment {
 
     /// Stores the database that a message carries, and returns whether Raft may see the message. An
     /// injected disk failure only aborts the transfer.
-    pub(super) fn admit(&mut self, packet: &Packet) -> Result<bool, Failure> {
+    pub(super) fn admit(&mut self, packet: &Packet) -> Result<bool, RunError> {
         if let (Some(index), Some(chunks)) =
             (received::announced(&packet.message), &packet.database)
         {
             match self.store_database(index, chunks) {
                 Ok(()) => {}
-                Err(error) if self.excuse_injected(&Failure::new(Check::Storage, &error)) => {
+                Err(error) if self.excuse_injected(&RunError::new(Check::Storage, &error)) => {
                     self.outputs.push(Output::Counted("snapshots that the disk did not take"));
                     return Ok(false);
                 }
@@ -93,9 +95,9 @@ impl Environment {
 
 impl Workers {
     /// Replaces the backend with a received database. `data` is that of the snapshot's message.
-    pub(super) fn install(&mut self, at: At, data: &[u8]) -> Result<(), Failure> {
+    pub(super) fn install(&mut self, at: At, data: &[u8]) -> Result<(), RunError> {
         let failed = |error: &dyn std::fmt::Display| {
-            Failure::new(Check::Snapshots, format!("a snapshot is not installed: {error}"))
+            RunError::new(Check::Snapshots, format!("a snapshot is not installed: {error}"))
         };
 
         ran(Check::Snapshots);

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     allowance::Allowance,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The size of bbolt's header for a row.
@@ -61,7 +61,7 @@ impl Waiters {
 
 impl Live {
     /// Takes the steps of the background work that is under way, and commits the window.
-    pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), RunError> {
         self.workers.env.next_commit.request(Urgency::Now, now_ms);
         self.workers.await_wal()?;
         self.run_storage(steps, now_ms)
@@ -69,7 +69,7 @@ impl Live {
 
     /// Takes the steps of the background work that is under way, and commits the window if that is
     /// due.
-    pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), RunError> {
         let applied = self.applied();
         if self.workers.env.durable.0 < *self.storage_awaits.get_or_insert(applied) {
             self.workers.env.outputs.push(Output::Counted("backends that wait for their WAL"));
@@ -95,7 +95,7 @@ impl Live {
 
         for _ in 0..steps.checkpoint_steps {
             let stepped = self.checkpointer.step(&env.shared.store, u64::MAX);
-            stepped.map_err(|error| Failure::new(Check::Storage, error))?;
+            stepped.map_err(|error| RunError::new(Check::Storage, error))?;
         }
         if env.waiters.defragments {
             let step = env.backend.defragment(steps.defragment_bytes)?;
@@ -145,7 +145,7 @@ impl Live {
 
     /// Requests a defragmentation. It commits the window, and starts after the compactions before
     /// it.
-    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Failure> {
+    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), RunError> {
         if is_on(Mutant::DefragIndex) {
             let (index, term) = self.workers.apply.at();
             let index: [Op; 2] = meta::put_consistent(index, term);
@@ -159,7 +159,7 @@ impl Live {
     /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no
     /// more than etcd's file would take. The documented exception is a file whose pages are mostly
     /// empty.
-    pub(super) fn check_size(&self) -> Result<(), Failure> {
+    pub(super) fn check_size(&self) -> Result<(), RunError> {
         let backend = &*self.workers.env.backend;
         let size = backend.size()?;
         let view = view(backend);

@@ -16,7 +16,7 @@ use watch::{
 use crate::{
     allowance::Allowance,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The capacity of a stream's queue. It is small, so that queues are often full.
@@ -53,19 +53,19 @@ impl SlowList {
     }
 }
 
-fn list_failure(error: ReadError) -> Failure {
+fn list_failure(error: ReadError) -> RunError {
     match error {
         ReadError::Storage(error) => error.into(),
-        error => Failure::new(Check::Reads, format!("a slow list: {error}")),
+        error => RunError::new(Check::Reads, format!("a slow list: {error}")),
     }
 }
 
-fn history_failure(error: HistoryError) -> Failure {
+fn history_failure(error: HistoryError) -> RunError {
     let cause = std::error::Error::source(&error).unwrap_or(&error);
-    Failure::new(Check::Storage, format!("history for watchers: {cause}"))
+    RunError::new(Check::Storage, format!("history for watchers: {cause}"))
 }
 
-fn plain(value: &Value) -> Result<RawKeyValue, Failure> {
+fn plain(value: &Value) -> Result<RawKeyValue, RunError> {
     match value {
         Value::Plain(kv) => Ok(kv.clone()),
         Value::Compressed(compressed) => {
@@ -121,7 +121,7 @@ impl Watching {
     }
 
     /// Reads the next key of the slow list, which must be the one that a single read has returned.
-    pub(super) fn read_list(&mut self, store: &Store) -> Result<(), Failure> {
+    pub(super) fn read_list(&mut self, store: &Store) -> Result<(), RunError> {
         let meter = &mut Meter::up_to(usize::MAX);
         if self.list.is_none() && store.revision() > self.listed + 5 {
             self.listed = store.revision();
@@ -174,7 +174,7 @@ impl Watching {
     }
 
     /// Runs one round of catch-up for the watchers that are behind.
-    pub(super) fn sync(&mut self, store: &Store) -> Result<(), Failure> {
+    pub(super) fn sync(&mut self, store: &Store) -> Result<(), RunError> {
         if self.hub.needs_sync() {
             self.hub.sync(&history(store), &mut self.queues).map_err(history_failure)?;
         }
@@ -196,7 +196,7 @@ impl Watching {
         stream: StreamId,
         steps: usize,
         store: &Store,
-    ) -> Result<Vec<Delivery>, Failure> {
+    ) -> Result<Vec<Delivery>, RunError> {
         let Some(queue) = self.queues.0.get_mut(&stream) else { return Ok(Vec::new()) };
         let mut taken = Vec::new();
         for _ in 0..steps {

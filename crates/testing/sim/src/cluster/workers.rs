@@ -34,7 +34,7 @@ use super::{
 use crate::{
     allowance::Allowance,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The WAL and the state machine. Unless they run inline, each has a queue that stands in for its
@@ -186,9 +186,9 @@ impl ApplyHooks for Environment {
 }
 
 impl consensus::JobRunner for Workers {
-    type Error = Failure;
+    type Error = RunError;
 
-    fn set_inline(&mut self, inline: bool) -> Result<(), Failure> {
+    fn set_inline(&mut self, inline: bool) -> Result<(), RunError> {
         self.inline = inline;
         if inline {
             let mut persisted = 0;
@@ -205,7 +205,7 @@ impl consensus::JobRunner for Workers {
         self.env.waiting.contains(&ticket)
     }
 
-    fn execute(&mut self, job: Job) -> Result<(), Failure> {
+    fn execute(&mut self, job: Job) -> Result<(), RunError> {
         match job {
             Job::Persist(request) => {
                 if !request.entries.is_empty() {
@@ -268,13 +268,13 @@ impl consensus::JobRunner for Workers {
 
 impl Workers {
     /// Queues a WAL job, and runs it immediately in the inline mode.
-    fn submit_to_wal(&mut self, job: WalJob<()>) -> Result<(), Failure> {
+    fn submit_to_wal(&mut self, job: WalJob<()>) -> Result<(), RunError> {
         self.writes.push(job);
         if self.inline { self.write(|_| ()) } else { Ok(()) }
     }
 
     /// Runs all queued WAL jobs, and calls `persisted` after each group commit.
-    pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), Failure> {
+    pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), RunError> {
         let jobs = std::mem::take(&mut self.writes);
         for job in &jobs {
             self.env.mirror.as_ref().inspect(|it| it.status.activity.add_job(job));
@@ -316,13 +316,13 @@ impl Workers {
     }
 
     /// Runs the WAL's chore, and queues its result behind the jobs that have arrived meanwhile.
-    pub(super) fn run_chore(&mut self) -> Result<(), Failure> {
+    pub(super) fn run_chore(&mut self) -> Result<(), RunError> {
         let Some(chore) = self.chore.take() else { return Ok(()) };
         self.submit_to_wal(WalJob::Done(chore.run_gradually(&|| true)))
     }
 
     /// Stands for a commit's wait for the WAL. Nothing can block here, so the WAL finishes at once.
-    pub(super) fn await_wal(&mut self) -> Result<(), Failure> {
+    pub(super) fn await_wal(&mut self) -> Result<(), RunError> {
         if self.env.durable.0 < self.apply.at().0 {
             let mut persisted = None;
             self.write(|ready| persisted = Some(Input::Persisted { ready }))?;
@@ -333,7 +333,7 @@ impl Workers {
     }
 
     /// Finishes all work that needs no further input from Raft.
-    pub(super) fn finish(&mut self) -> Result<(), Failure> {
+    pub(super) fn finish(&mut self) -> Result<(), RunError> {
         self.write(|_| ())?;
         // As in the server, the result of the last chore no longer reaches the WAL.
         drop(self.chore.take().map(Chore::run));
@@ -347,7 +347,7 @@ impl Workers {
         self.env.flush()
     }
 
-    pub(super) fn apply(&mut self) -> Result<(), Failure> {
+    pub(super) fn apply(&mut self) -> Result<(), RunError> {
         let is_ready =
             |commit: &mut Commit| !matches!(commit, Commit::Restore { ready: false, .. });
         match self.commits.pop_front_if(is_ready) {
@@ -369,7 +369,7 @@ impl Environment {
     }
 
     /// Returns whether a failure is the error of an injected disk fault, and counts that.
-    pub(super) fn excuse_injected(&mut self, failure: &Failure) -> bool {
+    pub(super) fn excuse_injected(&mut self, failure: &RunError) -> bool {
         let is_quoted = |code| failure.what.contains(&format!("(os error {code})"));
         let is_injected = failure.check == Check::Storage
             && (is_quoted(EIO) || is_quoted(ENOSPC))
@@ -381,7 +381,7 @@ impl Environment {
     }
 
     /// Passes on a failure that the member survives, unless it was injected.
-    pub(super) fn report(&mut self, failure: Failure) {
+    pub(super) fn report(&mut self, failure: RunError) {
         if !self.excuse_injected(&failure) {
             self.outputs.push(Output::Failed(failure));
         }
@@ -402,7 +402,7 @@ impl Environment {
     }
 
     /// Commits the window to the backend and reports that to `Consensus`.
-    pub(super) fn flush(&mut self) -> Result<(), Failure> {
+    pub(super) fn flush(&mut self) -> Result<(), RunError> {
         let flushed =
             self.parts().flush(|index| assert!(index <= self.durable.0, "the WAL was awaited"))?;
         if flushed.is_some() {
@@ -414,7 +414,7 @@ impl Environment {
     }
 
     /// Measures the backend, if there is a quota.
-    pub(super) fn measure(&mut self) -> Result<(), Failure> {
+    pub(super) fn measure(&mut self) -> Result<(), RunError> {
         if self.identity.quota_bytes.is_some() {
             self.counted_bytes = self.backend.size()?.counted();
         }

@@ -1,6 +1,6 @@
 //! A connection to a server, and unary and streaming calls on it.
 
-use crate::grpc::{Endpoint, Failure, Method, Target, framed, method::Heads, status};
+use crate::grpc::{CallError, Endpoint, Method, Target, framed, method::Heads, status};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use h2::{
@@ -80,7 +80,7 @@ impl Channel {
         method: Method,
         framed: Bytes,
         keep: Keep,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Reply, CallError> {
         poll_fn(|cx| self.sender.poll_ready(cx)).await?;
         let (response, mut body) = self.sender.send_request(self.heads.of(method), false)?;
         body.send_data(framed, true)?;
@@ -92,12 +92,12 @@ impl Channel {
         &mut self,
         method: Method,
         request: &impl prost::Message,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CallError> {
         self.unary(method, framed(request), Keep::Nothing).await.map(drop)
     }
 
     /// Starts a call of `method` without sending a message.
-    pub(crate) async fn open(&mut self, method: Method) -> Result<(Sender, Receiver), Failure> {
+    pub(crate) async fn open(&mut self, method: Method) -> Result<(Sender, Receiver), CallError> {
         poll_fn(|cx| self.sender.poll_ready(cx)).await?;
         let (response, body) = self.sender.send_request(self.heads.of(method), false)?;
         Ok((Sender(body), Receiver { state: State::Head(response), decoder: Decoder::default() }))
@@ -105,10 +105,10 @@ impl Channel {
 }
 
 /// Returns the body of a response, or the failure that its headers report.
-fn body_of(response: http::Response<RecvStream>) -> Result<RecvStream, Failure> {
+fn body_of(response: http::Response<RecvStream>) -> Result<RecvStream, CallError> {
     let (head, body) = response.into_parts();
     if head.status != http::StatusCode::OK {
-        return Err(Failure::Transport(format!("HTTP status {}", head.status)));
+        return Err(CallError::Transport(format!("HTTP status {}", head.status)));
     }
     match status::of_headers(&head.headers) {
         Some(Err(failure)) => Err(failure),
@@ -116,7 +116,7 @@ fn body_of(response: http::Response<RecvStream>) -> Result<RecvStream, Failure> 
     }
 }
 
-async fn read_reply(response: ResponseFuture, keep: Keep) -> Result<Reply, Failure> {
+async fn read_reply(response: ResponseFuture, keep: Keep) -> Result<Reply, CallError> {
     let mut body = body_of(response.await?)?;
     let mut reply = Reply { bytes: 0, message: Bytes::new() };
     let mut decoder = Decoder::default();
@@ -131,12 +131,12 @@ async fn read_reply(response: ResponseFuture, keep: Keep) -> Result<Reply, Failu
     let trailers = body.trailers().await?;
     match trailers.as_ref().and_then(status::of_headers) {
         Some(outcome) => outcome?,
-        None => return Err(Failure::Transport("the response has no grpc-status".into())),
+        None => return Err(CallError::Transport("the response has no grpc-status".into())),
     }
     if keep == Keep::Message {
         reply.message = decoder
             .next_message()?
-            .ok_or_else(|| Failure::Transport("the response has no message".into()))?;
+            .ok_or_else(|| CallError::Transport("the response has no message".into()))?;
         decoder.finish()?;
     }
     Ok(reply)
@@ -147,12 +147,12 @@ async fn read_reply(response: ResponseFuture, keep: Keep) -> Result<Reply, Failu
 pub(crate) struct Sender(SendStream<Bytes>);
 
 impl Sender {
-    pub(crate) fn send(&mut self, framed: Bytes) -> Result<(), Failure> {
+    pub(crate) fn send(&mut self, framed: Bytes) -> Result<(), CallError> {
         Ok(self.0.send_data(framed, false)?)
     }
 
     /// Closes the sending side of the stream.
-    pub(crate) fn close(&mut self) -> Result<(), Failure> {
+    pub(crate) fn close(&mut self) -> Result<(), CallError> {
         Ok(self.0.send_data(Bytes::new(), true)?)
     }
 }
@@ -173,12 +173,12 @@ enum State {
 
 impl Receiver {
     /// Returns the next message. The end of the stream is a failure with the text `if_closed`.
-    pub(crate) async fn require(&mut self, if_closed: &str) -> Result<Bytes, Failure> {
-        self.next().await?.ok_or_else(|| Failure::Transport(if_closed.to_owned()))
+    pub(crate) async fn require(&mut self, if_closed: &str) -> Result<Bytes, CallError> {
+        self.next().await?.ok_or_else(|| CallError::Transport(if_closed.to_owned()))
     }
 
     /// Returns the next message, or `None` if the server closed the stream with status OK.
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
         loop {
             if let Some(message) = self.decoder.next_message()? {
                 return Ok(Some(message));

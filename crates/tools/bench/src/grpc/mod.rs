@@ -10,7 +10,7 @@ mod target;
 
 pub(crate) use channel::{Channel, Keep, Receiver, Sender};
 pub(crate) use method::{Method, frame_into, framed, watch_request};
-pub(crate) use status::{Failure, TRANSPORT};
+pub(crate) use status::{CallError, TRANSPORT};
 pub(crate) use target::{Endpoint, Target, open_targets};
 
 #[cfg(test)]

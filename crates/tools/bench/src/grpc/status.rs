@@ -9,7 +9,7 @@ pub(crate) const TRANSPORT: &str = "Transport";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{}: {}", self.code_name(), self.text())]
-pub(crate) enum Failure {
+pub(crate) enum CallError {
     /// The server responded with a status other than OK.
     Status {
         /// The gRPC code, from 1 to 16.
@@ -20,7 +20,7 @@ pub(crate) enum Failure {
     Transport(String),
 }
 
-impl Failure {
+impl CallError {
     /// Returns the failure for an invalid or missing message on a watch stream.
     pub(crate) fn watch(reason: impl std::fmt::Display) -> Self {
         Self::Transport(format!("watch: {reason}"))
@@ -40,13 +40,13 @@ impl Failure {
     }
 }
 
-impl From<h2::Error> for Failure {
+impl From<h2::Error> for CallError {
     fn from(error: h2::Error) -> Self {
         Self::Transport(error.to_string())
     }
 }
 
-impl From<FrameError> for Failure {
+impl From<FrameError> for CallError {
     fn from(error: FrameError) -> Self {
         Self::Transport(error.to_string())
     }
@@ -54,16 +54,16 @@ impl From<FrameError> for Failure {
 
 /// Parses `grpc-status` from the trailers, or from the headers of a trailers-only response. Returns
 /// `None` if it is absent.
-pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Result<(), Failure>> {
+pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Result<(), CallError>> {
     let raw = headers.get("grpc-status")?;
     let code = raw.to_str().ok().and_then(|text| text.parse::<u32>().ok());
     Some(match code {
         Some(0) => Ok(()),
         Some(code) => {
             let text = headers.get("grpc-message").map(|value| percent_decode(value.as_bytes()));
-            Err(Failure::Status { code, text: text.unwrap_or_default() })
+            Err(CallError::Status { code, text: text.unwrap_or_default() })
         }
-        None => Err(Failure::Transport(format!("grpc-status {raw:?}"))),
+        None => Err(CallError::Transport(format!("grpc-status {raw:?}"))),
     })
 }
 
@@ -101,7 +101,7 @@ mod tests {
         assert_eq!(failure.text(), "etcdserver: too many requests");
         assert!(matches!(
             of_headers(&headers("x", None)),
-            Some(Err(Failure::Transport(text))) if text.contains("grpc-status")
+            Some(Err(CallError::Transport(text))) if text.contains("grpc-status")
         ));
     }
 

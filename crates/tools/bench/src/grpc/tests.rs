@@ -1,6 +1,6 @@
 //! Tests calls against a server that sends scripted responses.
 
-use crate::grpc::{Channel, Endpoint, Failure, Keep, Method};
+use crate::grpc::{CallError, Channel, Endpoint, Keep, Method};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response};
 use tokio::net::TcpListener;
@@ -57,7 +57,7 @@ async fn send_response(script: Script, mut respond: h2::server::SendResponse<Byt
     body.send_trailers(status).expect("open");
 }
 
-async fn call(script: Script, keep: Keep) -> Result<(usize, Bytes), Failure> {
+async fn call(script: Script, keep: Keep) -> Result<(usize, Bytes), CallError> {
     let mut channel = connect(&serve(script).await).await.expect("connects");
     let reply = channel.unary(Method::Put, framed(b"ask").into(), keep).await?;
     Ok((reply.bytes, reply.message))
@@ -85,7 +85,7 @@ async fn a_response_larger_than_the_window_arrives_complete() {
 
 #[tokio::test(flavor = "local")]
 async fn a_status_is_read_from_trailers_and_from_the_head() {
-    let failure = Err(Failure::Status { code: 11, text: "etcdserver: past %".into() });
+    let failure = Err(CallError::Status { code: 11, text: "etcdserver: past %".into() });
     let text = "etcdserver: past %25";
     let alone = Script { chunks: vec![], status: "11", text };
     assert_eq!(call(alone, Keep::Nothing).await, failure);
@@ -97,7 +97,7 @@ async fn a_status_is_read_from_trailers_and_from_the_head() {
 async fn a_missing_message_fails_only_if_the_caller_keeps_it() {
     let empty = Script { chunks: vec![vec![]], status: "0", text: "" };
     assert_eq!(call(empty.clone(), Keep::Nothing).await, Ok((0, Bytes::new())));
-    assert!(matches!(call(empty, Keep::Message).await, Err(Failure::Transport(_))));
+    assert!(matches!(call(empty, Keep::Message).await, Err(CallError::Transport(_))));
 }
 
 #[tokio::test(flavor = "local")]

@@ -1,6 +1,6 @@
 //! Records the results of requests: a latency histogram, counts per second, and errors.
 
-use crate::grpc::{Failure, TRANSPORT};
+use crate::grpc::{CallError, TRANSPORT};
 use anyhow::{Result, bail};
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
@@ -115,7 +115,7 @@ pub(crate) struct Recorder {
     pub(crate) latencies: Latencies,
     series: BTreeMap<&'static str, Latencies>,
     counters: BTreeMap<&'static str, u64>,
-    errors: BTreeMap<Failure, u64>,
+    errors: BTreeMap<CallError, u64>,
     /// The number and the latencies of the current second.
     current: (u64, Latencies),
     seconds: Vec<Second>,
@@ -188,11 +188,11 @@ impl Recorder {
         })
     }
 
-    pub(crate) fn failed(&mut self, mut failure: Failure) {
+    pub(crate) fn failed(&mut self, mut failure: CallError) {
         self.finished += 1;
         self.last = Instant::now();
         if self.errors.len() >= ERROR_KINDS_MAX && !self.errors.contains_key(&failure) {
-            failure = Failure::Transport("(other errors)".into());
+            failure = CallError::Transport("(other errors)".into());
         }
         *self.errors.entry(failure).or_default() += 1;
     }
@@ -311,7 +311,7 @@ mod tests {
     fn a_run_without_successes_fails_with_the_reason() {
         let mut recorder = Recorder::new(Instant::now());
         assert!(recorder.outcome().require_success().is_err());
-        recorder.failed(Failure::Status { code: 14, text: "no leader".into() });
+        recorder.failed(CallError::Status { code: 14, text: "no leader".into() });
         let why = recorder.outcome().require_success().unwrap_err().to_string();
         assert!(why.ends_with("1 x Unavailable: no leader"), "{why}");
         recorder.done(Instant::now(), Instant::now(), 1);
@@ -335,10 +335,10 @@ mod tests {
         recorder.done(at(2000), at(2500), 50);
         recorder.record_in("put", Duration::from_millis(3));
         recorder.count("conflicts", 2);
-        let failure = |text: &str| Failure::Status { code: 14, text: text.into() };
+        let failure = |text: &str| CallError::Status { code: 14, text: text.into() };
         recorder.failed(failure("no leader"));
         recorder.failed(failure("no leader"));
-        recorder.failed(Failure::Transport("reset".into()));
+        recorder.failed(CallError::Transport("reset".into()));
 
         let outcome = recorder.outcome();
         assert_eq!(outcome.ops, 3);
@@ -373,7 +373,7 @@ mod tests {
     fn many_kinds_of_error_are_bounded() {
         let mut recorder = Recorder::new(Instant::now());
         for i in 0..200 {
-            recorder.failed(Failure::Transport(format!("error {i}")));
+            recorder.failed(CallError::Transport(format!("error {i}")));
         }
         let outcome = recorder.outcome();
         assert_eq!(outcome.errors.len(), ERROR_KINDS_MAX + 1);

@@ -1,7 +1,7 @@
 //! Runs the clients of a load, shows its progress, and detects stalls.
 
 use crate::{
-    grpc::{Channel, Failure, Target},
+    grpc::{CallError, Channel, Target},
     load::{Limit, Outcome, Recorder, Summary, pace::Pacer},
     report::text::micros,
 };
@@ -45,7 +45,7 @@ impl Run {
         self.recorder.borrow_mut().done(start, Instant::now(), response_bytes);
     }
 
-    pub(crate) fn failed(&self, failure: Failure) {
+    pub(crate) fn failed(&self, failure: CallError) {
         self.recorder.borrow_mut().failed(failure);
     }
 }
@@ -93,7 +93,7 @@ pub(crate) async fn drive(
                     advanced = (recorder.finished, Instant::now());
                 } else if advanced.1.elapsed() >= stall {
                     drop(recorder);
-                    run.failed(Failure::Transport(format!("no request completed for {stall:?}")));
+                    run.failed(CallError::Transport(format!("no request completed for {stall:?}")));
                     break;
                 }
             }

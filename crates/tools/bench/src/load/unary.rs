@@ -1,7 +1,7 @@
 //! A load of unary calls by many clients.
 
 use crate::{
-    grpc::{Channel, Failure, Keep, Method, Target},
+    grpc::{CallError, Channel, Keep, Method, Target},
     load::{Fleet, Limit, Load, Recorder, Run, drive},
 };
 use anyhow::{Result, bail, ensure};
@@ -38,7 +38,7 @@ pub(crate) trait Requests {
         ticket: u64,
         reply: Bytes,
         recorder: &mut Recorder,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CallError> {
         let _ = (ticket, reply, recorder);
         Ok(())
     }
@@ -97,7 +97,7 @@ async fn client(
         });
         match outcome {
             Ok(bytes) => run.done(start, bytes),
-            Err(failure @ Failure::Transport(_)) => return run.failed(failure),
+            Err(failure @ CallError::Transport(_)) => return run.failed(failure),
             Err(failure) => {
                 run.failed(failure);
                 tokio::time::sleep(PAUSE_AFTER_REFUSAL).await;

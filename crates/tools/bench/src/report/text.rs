@@ -144,7 +144,7 @@ pub(crate) fn report(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{grpc::Failure, load::Recorder};
+    use crate::{grpc::CallError, load::Recorder};
     use std::time::{Duration, Instant};
 
     #[test]
@@ -161,7 +161,7 @@ mod tests {
         let begun = Instant::now();
         let mut recorder = Recorder::new(begun);
         recorder.done(begun, begun + Duration::from_millis(2), 30);
-        recorder.failed(Failure::Status { code: 14, text: "no leader".into() });
+        recorder.failed(CallError::Status { code: 14, text: "no leader".into() });
         let mut value = Report {
             verb: "put".into(),
             endpoint: "127.0.0.1:2379".into(),

@@ -2,7 +2,7 @@
 
 use crate::{
     args::load::LeaseArgs,
-    grpc::{Channel, Failure, Keep, Method, frame_into, framed},
+    grpc::{CallError, Channel, Keep, Method, frame_into, framed},
     load::{Call, Fleet, Load, Requests, Run},
 };
 use anyhow::{Context as _, Result};
@@ -71,17 +71,18 @@ impl Load for KeepAliveLoad {
 }
 
 /// Renews `lease` until the load is over.
-async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), Failure> {
+async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), CallError> {
     let framed = framed(&LeaseKeepAliveRequest { id: lease });
     let (mut sender, mut receiver) = channel.open(Method::LeaseKeepAlive).await?;
     while let Some(start) = run.pacer.next_start().await {
         sender.send(framed.clone())?;
         let message = receiver.require("the keep-alive stream was closed").await?;
         let bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
-        let response = LeaseKeepAliveResponse::decode(message)
-            .map_err(|error| Failure::Transport(format!("invalid keep-alive response: {error}")))?;
+        let response = LeaseKeepAliveResponse::decode(message).map_err(|error| {
+            CallError::Transport(format!("invalid keep-alive response: {error}"))
+        })?;
         if response.id != lease || response.ttl <= 0 {
-            return Err(Failure::Transport("the lease expired".into()));
+            return Err(CallError::Transport("the lease expired".into()));
         }
         run.done(start, bytes);
     }

@@ -6,7 +6,7 @@
 
 use crate::{
     args::load::{Isolation, StmArgs},
-    grpc::{Channel, Failure, Keep, Method, framed},
+    grpc::{CallError, Channel, Keep, Method, framed},
     load::{Fleet, KeyPicker, KeySpace, Load, Order, Run, Values},
     verbs::txn::{put, unchanged},
 };
@@ -76,7 +76,7 @@ impl Load for StmLoad {
                 while let Some(start) = run.pacer.next_start().await {
                     match transact(&mut channel, &plan, &choices, &run).await {
                         Ok(bytes) => run.done(start, bytes),
-                        Err(failure @ Failure::Transport(_)) => return run.failed(failure),
+                        Err(failure @ CallError::Transport(_)) => return run.failed(failure),
                         Err(failure) => run.failed(failure),
                     }
                 }
@@ -91,7 +91,7 @@ async fn transact(
     plan: &Plan,
     choices: &RefCell<Choices>,
     run: &Run,
-) -> Result<usize, Failure> {
+) -> Result<usize, CallError> {
     let (keys, value) = {
         let choices = &mut *choices.borrow_mut();
         let first = choices.picker.pick();
@@ -124,7 +124,7 @@ async fn read(
     plan: &Plan,
     keys: &[Bytes],
     bytes: &mut usize,
-) -> Result<Seen, Failure> {
+) -> Result<Seen, CallError> {
     let mut seen = Seen { first: 0, changed: Vec::with_capacity(keys.len()) };
     let one_revision =
         matches!(plan.isolation, Isolation::Serializable | Isolation::SerializableSnapshot);
@@ -168,11 +168,11 @@ fn commit(isolation: Isolation, keys: &[Bytes], seen: &Seen, value: Option<&Byte
     TxnRequest { compare: compares, success: success.unwrap_or_default(), failure: Vec::new() }
 }
 
-fn broken(error: &dyn std::fmt::Display) -> Failure {
-    Failure::Transport(format!("invalid transaction response: {error}"))
+fn broken(error: &dyn std::fmt::Display) -> CallError {
+    CallError::Transport(format!("invalid transaction response: {error}"))
 }
 
-fn decoded<M: Message + Default>(message: Bytes) -> Result<M, Failure> {
+fn decoded<M: Message + Default>(message: Bytes) -> Result<M, CallError> {
     M::decode(message).map_err(|error| broken(&error))
 }
 

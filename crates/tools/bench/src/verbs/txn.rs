@@ -2,7 +2,7 @@
 
 use crate::{
     args::load::{PutArgs, TxnMixedArgs, TxnPutArgs},
-    grpc::{Failure, Keep, Method, frame_into},
+    grpc::{CallError, Keep, Method, frame_into},
     load::{Call, KeySpace, Recorder, Requests, Source, Values},
     verbs::kv::bounds,
 };
@@ -131,9 +131,9 @@ impl Requests for Updates {
         ticket: u64,
         response: Bytes,
         recorder: &mut Recorder,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CallError> {
         let broken =
-            |what: &str| Failure::Transport(format!("invalid transaction response: {what}"));
+            |what: &str| CallError::Transport(format!("invalid transaction response: {what}"));
         let response = TxnResponse::decode(response).map_err(|error| broken(&error.to_string()))?;
         let revision = if response.succeeded {
             response.header.ok_or_else(|| broken("no header"))?.revision

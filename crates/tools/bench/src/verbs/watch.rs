@@ -8,7 +8,7 @@
 
 use crate::{
     args::load::WatchArgs,
-    grpc::{Channel, Failure, Keep, Method, Receiver, Sender, framed, watch_request},
+    grpc::{CallError, Channel, Keep, Method, Receiver, Sender, framed, watch_request},
     load::{Fleet, KeyPicker, KeySpace, Load, Order, Run, STAMP_BYTES, Source, stamp_of},
 };
 use anyhow::{Context as _, Result, ensure};
@@ -130,10 +130,10 @@ pub(super) async fn watch(
 }
 
 /// Decodes a watch response, and fails if the watcher was canceled.
-pub(super) fn decode(message: Bytes) -> Result<WatchResponse, Failure> {
-    let response = WatchResponse::decode(message).map_err(Failure::watch)?;
+pub(super) fn decode(message: Bytes) -> Result<WatchResponse, CallError> {
+    let response = WatchResponse::decode(message).map_err(CallError::watch)?;
     if response.canceled {
-        return Err(Failure::watch(format!("canceled: {}", response.cancel_reason)));
+        return Err(CallError::watch(format!("canceled: {}", response.cancel_reason)));
     }
     Ok(response)
 }
@@ -182,15 +182,15 @@ impl Deliveries {
     }
 
     /// Records the events of one message.
-    fn take(&self, message: Bytes) -> Result<(), Failure> {
+    fn take(&self, message: Bytes) -> Result<(), CallError> {
         let now = Instant::now();
         let mut bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
         let response = decode(message)?;
         for event in response.events {
-            let kv = event.kv.ok_or_else(|| Failure::watch("event without a key"))?;
-            let kv = kv.decode().map_err(Failure::watch)?;
+            let kv = event.kv.ok_or_else(|| CallError::watch("event without a key"))?;
+            let kv = kv.decode().map_err(CallError::watch)?;
             let stamp = stamp_of(&kv.value).ok_or_else(|| {
-                Failure::watch("received a value that this benchmark did not write")
+                CallError::watch("received a value that this benchmark did not write")
             })?;
             self.delivered.set(self.delivered.get() + 1);
             if let Some(run) = &*self.run.borrow() {
@@ -205,7 +205,7 @@ impl Deliveries {
         Ok(())
     }
 
-    fn broke(&self, failure: Failure) {
+    fn broke(&self, failure: CallError) {
         if let Some(run) = &*self.run.borrow() {
             run.failed(failure);
         }
@@ -247,7 +247,7 @@ impl Putter {
                     let expected = &self.deliveries.expected;
                     expected.set(expected.get() + self.fan_out);
                 }
-                Err(failure @ Failure::Transport(_)) => return self.run.failed(failure),
+                Err(failure @ CallError::Transport(_)) => return self.run.failed(failure),
                 Err(failure) => self.run.failed(failure),
             }
             if self.lockstep && !self.deliveries.complete().await {

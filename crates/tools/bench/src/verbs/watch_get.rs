@@ -6,7 +6,7 @@
 
 use crate::{
     args::load::WatchGetArgs,
-    grpc::{Channel, Failure, Keep, Method, framed, watch_request},
+    grpc::{CallError, Channel, Keep, Method, framed, watch_request},
     load::{Fleet, Load, Run, Values},
 };
 use anyhow::{Context as _, Result, ensure};
@@ -87,7 +87,7 @@ impl Load for CatchUps {
 }
 
 /// Opens one watcher after another, and waits for each to catch up.
-async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Result<(), Failure> {
+async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Result<(), CallError> {
     let create = WatchCreateRequest {
         key: Bytes::from_static(KEY),
         start_revision: from,
@@ -111,7 +111,7 @@ async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Resul
 }
 
 /// Reads the key until the load is over.
-async fn get(mut channel: Channel, interval: Duration, run: &Rc<Run>) -> Result<(), Failure> {
+async fn get(mut channel: Channel, interval: Duration, run: &Rc<Run>) -> Result<(), CallError> {
     let range = RangeRequest { key: Bytes::from_static(KEY), ..RangeRequest::default() };
     let message = framed(&range);
     // Each watcher holds a reference to the run, so the count drops when they finish.

@@ -11,7 +11,7 @@ use super::{
     proxy::{Proxy, ProxyConnection, Surface},
     security::ServerTls,
 };
-use crate::{report::Failure, stop::Stop};
+use crate::{report::ProxyError, stop::Stop};
 
 pub(crate) struct Listener {
     socket: TcpListener,
@@ -20,19 +20,23 @@ pub(crate) struct Listener {
 
 impl Listener {
     /// Binds `host:port`.
-    pub(crate) async fn bind(address: &str, acceptor: Acceptor) -> Result<Listener, Failure> {
-        let socket = tls::listen(address, ListenOptions::default()).await.map_err(Failure::of)?;
+    pub(crate) async fn bind(address: &str, acceptor: Acceptor) -> Result<Listener, ProxyError> {
+        let socket =
+            tls::listen(address, ListenOptions::default()).await.map_err(ProxyError::of)?;
         Ok(Listener { socket, acceptor })
     }
 
     /// Binds the address of a URL, with TLS if its scheme requires it.
-    pub(crate) async fn bind_url(url: &str, server_tls: &ServerTls) -> Result<Listener, Failure> {
-        let cannot = || Failure::Err(format!("cannot parse {url:?}"));
+    pub(crate) async fn bind_url(
+        url: &str,
+        server_tls: &ServerTls,
+    ) -> Result<Listener, ProxyError> {
+        let cannot = || ProxyError::Err(format!("cannot parse {url:?}"));
         let (scheme, rest) = url.split_once("://").ok_or_else(cannot)?;
         let host = rest.split(['/', '?', '#']).next().unwrap_or(rest);
         let acceptor = match (scheme, server_tls.acceptor.is_tls()) {
             ("https" | "unixs", false) => {
-                return Err(Failure::of(format!(
+                return Err(ProxyError::of(format!(
                     "cannot listen on TLS for {scheme}://{host}: KeyFile and CertFile are not \
                      presented"
                 )));

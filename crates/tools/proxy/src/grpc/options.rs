@@ -8,7 +8,7 @@ use go_flags::flag::{
 };
 use logging::Severity;
 
-use crate::{flags::non_empty, report::Failure};
+use crate::{flags::non_empty, report::ProxyError};
 
 pub(crate) const FLAGS: &[Flag] = &[
     Flag::new("advertise-client-url", Text, "address at which clients can reach this proxy")
@@ -150,7 +150,7 @@ impl Files {
 }
 
 impl Options {
-    pub(crate) fn read(flags: &Flags) -> Result<Options, Failure> {
+    pub(crate) fn read(flags: &Flags) -> Result<Options, ProxyError> {
         check(flags)?;
         let files = |cert: &str, key: &str, ca: &str| Files {
             cert: flags.text(cert).to_owned(),
@@ -196,7 +196,7 @@ impl Options {
             auto_tls: flags.bool("auto-tls"),
             data_dir: flags.text("data-dir").into(),
             validity_years: flags.uint("self-signed-cert-validity").min(i64::MAX as u64),
-            policy: policy.map_err(Failure::of)?,
+            policy: policy.map_err(ProxyError::of)?,
         })
     }
 
@@ -211,33 +211,33 @@ impl Options {
 }
 
 /// Rejects invalid combinations of flags, with etcd's error texts.
-fn check(flags: &Flags) -> Result<(), Failure> {
+fn check(flags: &Flags) -> Result<(), ProxyError> {
     let prefix = flags.text("resolver-prefix");
     let ttl = flags.int("resolver-ttl");
     if !prefix.is_empty() && ttl < 1 {
-        return Err(Failure::of(format!("invalid resolver-ttl {ttl}")));
+        return Err(ProxyError::of(format!("invalid resolver-ttl {ttl}")));
     }
     if prefix.is_empty() && ttl > 0 {
-        return Err(Failure::of(format!("invalid resolver-prefix {prefix:?}")));
+        return Err(ProxyError::of(format!("invalid resolver-prefix {prefix:?}")));
     }
     let advertise = flags.text("advertise-client-url");
     if !prefix.is_empty() && advertise.is_empty() {
-        return Err(Failure::of(format!("invalid advertise-client-url {advertise:?}")));
+        return Err(ProxyError::of(format!("invalid advertise-client-url {advertise:?}")));
     }
     if flags.bool("auto-tls") && flags.uint("self-signed-cert-validity") == 0 {
         let text = "selfSignedCertValidity is invalid,it should be greater than 0";
-        return Err(Failure::of(text));
+        return Err(ProxyError::of(text));
     }
     for name in ["tls-min-version", "tls-max-version"] {
         let version = flags.text(name);
         if !["", "TLS1.2", "TLS1.3"].contains(&version) {
-            return Err(Failure::of(format!(
+            return Err(ProxyError::of(format!(
                 "{name} is invalid: unexpected TLS version {version:?} provided"
             )));
         }
     }
     if !flags.text("experimental-leasing-prefix").is_empty() {
-        return Err(Failure::of("--experimental-leasing-prefix is not supported"));
+        return Err(ProxyError::of("--experimental-leasing-prefix is not supported"));
     }
     Ok(())
 }
@@ -252,7 +252,7 @@ mod tests {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let Ok(Some((flags, _))) = parse(FLAGS, &args) else { panic!("no values") };
         match Options::read(&flags) {
-            Err(Failure::Err(text) | Failure::Out(text)) => text,
+            Err(ProxyError::Err(text) | ProxyError::Out(text)) => text,
             Ok(_) => String::new(),
         }
     }

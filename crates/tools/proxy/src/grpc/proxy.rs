@@ -34,7 +34,7 @@ use super::{
     upstream::Upstream,
     watch::WatchProxy,
 };
-use crate::{report::Failure, stop::Stop};
+use crate::{report::ProxyError, stop::Stop};
 
 /// What a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ impl Proxy {
         upstream: Arc<Upstream>,
         options: &Options,
         server_tls: &ServerTls,
-    ) -> Result<Proxy, Failure> {
+    ) -> Result<Proxy, ProxyError> {
         let cache = Arc::new(Cache::default());
         let metrics = Arc::new(Metrics::new());
         let leader = Leader::new(upstream.clone(), cache.clone());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use tls::{Acceptor, ClientOptions, Connector, ServerOptions, self_signed};
 
 use super::options::{Files, Options};
-use crate::{flags::non_empty, hosts, report::Failure};
+use crate::{flags::non_empty, hosts, report::ProxyError};
 
 /// The TLS configuration of the proxy's listener.
 pub(crate) struct ServerTls {
@@ -16,7 +16,7 @@ pub(crate) struct ServerTls {
 
 impl ServerTls {
     /// Loads the certificate files, or generates a certificate for `--auto-tls`.
-    pub(crate) fn open(options: &Options) -> Result<ServerTls, Failure> {
+    pub(crate) fn open(options: &Options) -> Result<ServerTls, ProxyError> {
         let files = match options.to_clients.is_empty() && options.auto_tls {
             true => &generated(options)?,
             false => &options.to_clients,
@@ -26,7 +26,7 @@ impl ServerTls {
         }
         let Some((cert, key)) = pair(files)? else {
             let address = &options.listen_addr;
-            return Err(Failure::of(format!(
+            return Err(ProxyError::of(format!(
                 "cannot listen on TLS for {address}: KeyFile and CertFile are not presented"
             )));
         };
@@ -54,29 +54,29 @@ impl ServerTls {
             ..ClientOptions::default()
         });
         Ok(ServerTls {
-            acceptor: acceptor.map_err(Failure::of)?,
-            to_self: Some(to_self.map_err(Failure::of)?),
+            acceptor: acceptor.map_err(ProxyError::of)?,
+            to_self: Some(to_self.map_err(ProxyError::of)?),
         })
     }
 }
 
 /// Generates or reuses the self-signed certificate of `--auto-tls`.
-fn generated(options: &Options) -> Result<Files, Failure> {
+fn generated(options: &Options) -> Result<Files, ProxyError> {
     let host = hosts::split(&options.listen_addr).map_or("", |(host, _)| host).to_owned();
     let directory = options.data_dir.join("fixtures").join("proxy");
     let files =
-        self_signed::open(&directory, &[host], options.validity_years).map_err(Failure::of)?;
+        self_signed::open(&directory, &[host], options.validity_years).map_err(ProxyError::of)?;
     let text = |path: PathBuf| path.to_string_lossy().into_owned();
     Ok(Files { cert: text(files.cert), key: text(files.key), ca: String::new() })
 }
 
 /// Returns the connector for the members, if any flag enables TLS.
-pub(crate) fn to_cluster(options: &Options) -> Result<Option<Connector>, Failure> {
+pub(crate) fn to_cluster(options: &Options) -> Result<Option<Connector>, ProxyError> {
     let files = &options.to_cluster;
     if files.is_empty() && !options.insecure_skip_verify {
         return Ok(None);
     }
-    let connector = client::config::connector(client_options(options)?).map_err(Failure::of)?;
+    let connector = client::config::connector(client_options(options)?).map_err(ProxyError::of)?;
     if options.insecure_skip_verify {
         tracing::warn!(
             "--insecure-skip-tls-verify was given, this grpc proxy process skips authentication \
@@ -88,24 +88,24 @@ pub(crate) fn to_cluster(options: &Options) -> Result<Option<Connector>, Failure
 }
 
 /// Returns the connector for scraping the members' metrics.
-pub(crate) fn to_metrics(options: &Options) -> Result<Connector, Failure> {
+pub(crate) fn to_metrics(options: &Options) -> Result<Connector, ProxyError> {
     let files = &options.to_cluster;
     let plain = files.ca.is_empty() || files.cert.is_empty() || files.key.is_empty();
     if plain && !options.insecure_skip_verify {
         return Ok(Connector::plain(&ClientOptions::default()));
     }
     let http1 = ClientOptions { protocols: vec![tls::HTTP1], ..client_options(options)? };
-    Connector::new(http1).map_err(Failure::of)
+    Connector::new(http1).map_err(ProxyError::of)
 }
 
-fn client_options(options: &Options) -> Result<ClientOptions, Failure> {
+fn client_options(options: &Options) -> Result<ClientOptions, ProxyError> {
     let files = &options.to_cluster;
     let key_pair = pair(files)?;
     // The common name would be the user of every client of this proxy.
     if let Some((cert, _)) = &key_pair {
-        let name = tls::common_name(cert).map_err(Failure::of)?;
+        let name = tls::common_name(cert).map_err(ProxyError::of)?;
         if !name.is_empty() {
-            return Err(Failure::of(format!(
+            return Err(ProxyError::of(format!(
                 "cert has non empty Common Name ({name}): {}",
                 files.cert
             )));
@@ -120,11 +120,11 @@ fn client_options(options: &Options) -> Result<ClientOptions, Failure> {
 }
 
 /// Returns the certificate and its key. Either both or neither must be given.
-fn pair(files: &Files) -> Result<Option<(PathBuf, PathBuf)>, Failure> {
+fn pair(files: &Files) -> Result<Option<(PathBuf, PathBuf)>, ProxyError> {
     match (files.cert.is_empty(), files.key.is_empty()) {
         (true, true) => Ok(None),
         (false, false) => Ok(Some(((&files.cert).into(), (&files.key).into()))),
-        _ => Err(Failure::of(format!(
+        _ => Err(ProxyError::of(format!(
             "KeyFile and CertFile must both be present[key: {}, cert: {}]",
             files.key, files.cert
         ))),

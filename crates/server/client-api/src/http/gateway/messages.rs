@@ -14,7 +14,7 @@ use http_stack::{
 use hyper::body::{Body as _, Frame};
 use member_runtime::{
     calls::{Connection, Limit, Reservation},
-    common::Failure,
+    common::RpcError,
 };
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
@@ -81,7 +81,7 @@ impl Values {
             let pending = self.splitter.pending();
             if pending > self.limit {
                 let text = too_large(pending, self.limit);
-                let failure = Failure::new(api::error::Code::ResourceExhausted, text.into());
+                let failure = RpcError::new(api::error::Code::ResourceExhausted, text.into());
                 return Err(self.connection.refuse(Limit::RequestSize, failure).into());
             }
 

@@ -7,7 +7,7 @@ use api::{
 use bytes::Bytes;
 use go_text::protojson::{self, Elements};
 use member_core::fair::memory::SMALL_BYTES;
-use member_runtime::{common::Failure, handle::Handle};
+use member_runtime::{common::RpcError, handle::Handle};
 use prost::Message;
 
 use crate::services::failure;
@@ -40,8 +40,8 @@ impl Decoder {
     pub(super) fn decode<M: Message + Default>(
         self,
         message: Bytes,
-        charge: impl FnOnce(usize) -> Result<(), Failure>,
-    ) -> Result<M, Failure> {
+        charge: impl FnOnce(usize) -> Result<(), RpcError>,
+    ) -> Result<M, RpcError> {
         let lists = self.memory_of_lists(&message)?;
         if lists > SMALL_BYTES.max(message.len()) {
             charge(message.len() + lists)?;

@@ -14,7 +14,7 @@
 use api::{error::Error, method::Method};
 use futures_util::future::BoxFuture;
 use http_stack::grpc::split_path;
-use member_runtime::{auth::Caller, common::Failure, handle::Handle, telemetry::audit::Class};
+use member_runtime::{auth::Caller, common::RpcError, handle::Handle, telemetry::audit::Class};
 
 use self::Flag::*;
 use super::{
@@ -116,14 +116,14 @@ macro_rules! methods {
             member: &'a Handle,
             call: &'a Call<'a>,
             input: Input,
-        ) -> BoxFuture<'a, Result<Output, Failure>> {
+        ) -> BoxFuture<'a, Result<Output, RpcError>> {
             // A function for each method keeps all those futures out of one stack frame.
             match method {$(Method::$name => {
                 fn start<'a>(
                     member: &'a Handle,
                     call: &'a Call<'a>,
                     input: Input,
-                ) -> BoxFuture<'a, Result<Output, Failure>> {
+                ) -> BoxFuture<'a, Result<Output, RpcError>> {
                     Box::pin(async move {
                         let request =
                             methods!(@request $kind input Decoder::new(Method::$name, member));
@@ -227,7 +227,7 @@ methods! {
     SetQuota Unary Root(usage::before_set_quota) Write usage::set_quota [BeforeReady];
 }
 
-async fn authorize(method: Method, member: &Handle, caller: &Caller) -> Result<(), Failure> {
+async fn authorize(method: Method, member: &Handle, caller: &Caller) -> Result<(), RpcError> {
     match permission(method) {
         Permission::User => member.auth.require_user(caller).await?,
         Permission::Root => member.auth.require_admin(caller).await?,

@@ -25,7 +25,7 @@ use http_stack::grpc::{deadline, set_message, split_path, unknown_method, unknow
 use member_runtime::{
     auth::Caller,
     calls::{self, CallKind, Connection, Need, Record},
-    common::{BadInput, Failure},
+    common::{BadInput, RpcError},
     handle::Handle,
     telemetry::{metrics, trace},
 };
@@ -87,12 +87,12 @@ impl Call<'_> {
 
     /// Returns the error at the deadline. The client's own deadline may be later, for example if
     /// a proxy has shortened it, and it must then not repeat a write that may be applied.
-    fn late(&self) -> Failure {
+    fn late(&self) -> RpcError {
         let has_proposed = calls::note(|record| record.has_proposed) == Some(true);
         if has_proposed && !self.has(Flag::Idempotent) {
             return Error::Timeout.into();
         }
-        Failure::DEADLINE
+        RpcError::DEADLINE
     }
 
     /// Returns the priority of the call's first `bytes` in the memory budget.
@@ -238,7 +238,7 @@ impl Grpc {
                 match call.deadline {
                     None => serving?.await,
                     // The client has left, and a timeout would still poll the service once.
-                    Some(at) if at <= Instant::now() => serving.and(Err(Failure::DEADLINE)),
+                    Some(at) if at <= Instant::now() => serving.and(Err(RpcError::DEADLINE)),
                     Some(at) => timeout_at(at, serving?).await.unwrap_or_else(|_| Err(call.late())),
                 }
             }),
@@ -247,7 +247,7 @@ impl Grpc {
         async move {
             let (output, record) = serving.await;
             let output = match call.method {
-                Some(Method::Authenticate) => output.map_err(Failure::of_login),
+                Some(Method::Authenticate) => output.map_err(RpcError::of_login),
                 _ => output,
             };
             (output.map_err(Status::from), Accounts { record, metrics })
@@ -263,7 +263,7 @@ impl Grpc {
         record: &mut Record,
         metrics: Option<&metrics::Call>,
         bytes: usize,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RpcError> {
         let status = &self.member.status;
         if status.is_learner() && !call.has(Flag::Learner) {
             return Err(Error::NotSupportedForLearner.into());
@@ -304,7 +304,7 @@ impl Grpc {
     /// once the member is [leaderless](member_core::lateness) if it requires a leader
     /// (`docs/internals/spec/grpc.md`, section 3.1). A watch may then be sent to another member. A
     /// keep-alive stream stays for as long as the member knows a leader.
-    fn cutoff(&self, call: &Call<'_>) -> Option<BoxFuture<'static, Failure>> {
+    fn cutoff(&self, call: &Call<'_>) -> Option<BoxFuture<'static, RpcError>> {
         let status = &self.member.status;
         let leaderless = requires_leader(call.headers()).then(|| {
             let mut event = status.events.watch_leaderless();
@@ -342,7 +342,7 @@ impl Grpc {
         Some(Box::pin(async move {
             tokio::select! {
                 biased;
-                Some(()) = expired => Failure::DEADLINE,
+                Some(()) = expired => RpcError::DEADLINE,
                 Some(()) = leader_lost => {
                     let redirected = redirect.and_then(|it| it.check_watchers().err());
                     redirected.unwrap_or(Error::NoLeader.into())
@@ -358,8 +358,8 @@ pub(crate) fn requires_leader(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the error for a path that names no method.
-fn unknown(path: &str) -> Failure {
+fn unknown(path: &str) -> RpcError {
     let is_known_service = methods::has_service(split_path(path).0);
     let text = if is_known_service { unknown_method(path) } else { unknown_service(path) };
-    Failure::new(Code::Unimplemented, text.into())
+    RpcError::new(Code::Unimplemented, text.into())
 }

@@ -21,7 +21,7 @@ use http_stack::{
 use hyper::body::Body as _;
 use member_runtime::{
     calls::{self, Connection, Limit, Need, Reservation},
-    common::{BadInput, Failure},
+    common::{BadInput, RpcError},
     telemetry::metrics::{self, Traffic},
 };
 use parking_lot::Mutex;
@@ -48,7 +48,7 @@ impl Input {
         &mut self,
         headers: &HeaderMap,
         metrics: Option<&metrics::Call>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RpcError> {
         let traffic = metrics.map(metrics::Call::received);
         match self {
             Input::Whole(message) => traffic.iter().for_each(|it| it.add(1, message.len())),
@@ -61,7 +61,10 @@ impl Input {
     }
 
     /// Returns the first message. Any others are checked and discarded.
-    pub(super) async fn single<M: Message + Default>(self, decoder: Decoder) -> Result<M, Failure> {
+    pub(super) async fn single<M: Message + Default>(
+        self,
+        decoder: Decoder,
+    ) -> Result<M, RpcError> {
         let charge =
             |bytes| calls::note(|call| call.reserve(bytes, Need::Ordinary)).unwrap_or(Ok(()));
         let mut requests = match self {
@@ -91,7 +94,7 @@ impl Input {
 }
 
 /// Rejects a request that is compressed with anything but gzip.
-fn check_encoding(headers: &HeaderMap) -> Result<(), Failure> {
+fn check_encoding(headers: &HeaderMap) -> Result<(), RpcError> {
     match headers.get(ENCODING) {
         Some(encoding) if encoding != "gzip" && encoding != "identity" => {
             let text = unknown_encoding(encoding.as_bytes());
@@ -101,7 +104,7 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), Failure> {
     }
 }
 
-fn internal(text: &'static str) -> Failure {
+fn internal(text: &'static str) -> RpcError {
     failure(Code::Internal, text)
 }
 
@@ -130,7 +133,7 @@ pub(super) struct Requests {
     /// The size limit of a message, both before and after decompression.
     limit: usize,
     connection: Arc<Connection>,
-    waiting: Option<BoxFuture<'static, Result<Reservation, Failure>>>,
+    waiting: Option<BoxFuture<'static, Result<Reservation, RpcError>>>,
     traffic: Option<Traffic>,
     pub(super) received: Arc<Mutex<Received>>,
 }
@@ -154,7 +157,7 @@ impl Requests {
 
     /// Returns the next message, uncompressed and without its prefix, or `None` at the end of the
     /// body.
-    fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
+    fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, RpcError>> {
         loop {
             if let Some(message) = ready!(self.take_message(cx))? {
                 return Poll::Ready(Ok(Some(message)));
@@ -172,7 +175,7 @@ impl Requests {
 
     /// Removes the next message from the buffer, if all of it has arrived. It is pending while the
     /// message waits for memory.
-    fn take_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
+    fn take_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, RpcError>> {
         if self.current.is_none()
             && let Some((flag, length)) = framing::prefix(&self.buffer)
         {
@@ -225,7 +228,7 @@ impl Requests {
         &mut self,
         bytes: usize,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<Reservation, Failure>> {
+    ) -> Poll<Result<Reservation, RpcError>> {
         let wait = || self.connection.clone().wait_to_receive(bytes).boxed();
         self.waiting.get_or_insert_with(wait).poll_unpin(cx).map(|memory| {
             self.waiting = None;
@@ -233,7 +236,7 @@ impl Requests {
         })
     }
 
-    fn check_prefix(&self, flag: u8, length: usize) -> Result<(), Failure> {
+    fn check_prefix(&self, flag: u8, length: usize) -> Result<(), RpcError> {
         let limit = self.limit;
         if flag > 1 {
             let text = format!(
@@ -255,7 +258,7 @@ impl Requests {
     }
 
     /// Checks that the body has not ended within a message.
-    fn check_end(&self) -> Result<(), Failure> {
+    fn check_end(&self) -> Result<(), RpcError> {
         if self.is_gzip && (self.current.is_some() || !self.buffer.is_empty()) {
             return Err(failure(Code::Internal, io::ErrorKind::UnexpectedEof.to_string()));
         }
@@ -267,7 +270,7 @@ impl Requests {
     }
 
     /// Decompresses a message, which may have several gzip members (RFC 1952, section 2.2).
-    fn inflate(&self, compressed: &[u8]) -> Result<Bytes, Failure> {
+    fn inflate(&self, compressed: &[u8]) -> Result<Bytes, RpcError> {
         let mut message = Vec::new();
         let limit = self.limit;
         MultiGzDecoder::new(compressed)
@@ -292,7 +295,7 @@ mod tests {
     use super::*;
 
     /// Reads a body that arrives in frames of `size`. Returns the lengths of its messages.
-    async fn read(body: &[u8], size: usize) -> Result<Vec<usize>, Failure> {
+    async fn read(body: &[u8], size: usize) -> Result<Vec<usize>, RpcError> {
         let frame = |data| Ok::<_, tonic::Status>(Frame::data(Bytes::copy_from_slice(data)));
         let frames: Vec<_> = body.chunks(size).map(frame).collect();
         let connection = Arc::new(Clients::default()).connect(Ends::default(), None);

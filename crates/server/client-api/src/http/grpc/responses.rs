@@ -24,7 +24,7 @@ use http_stack::{
 use hyper::body::{Body as HttpBody, Frame};
 use member_runtime::{
     calls::{CallRequest, Connection, Record},
-    common::Failure,
+    common::RpcError,
     handle::Handle,
     reads::WHOLE_BYTES_MAX,
     telemetry::metrics,
@@ -57,11 +57,11 @@ pub(super) enum Output {
 
 /// The response of a unary method.
 pub(super) trait IntoOutput {
-    fn into_output(self) -> Result<Output, Failure>;
+    fn into_output(self) -> Result<Output, RpcError>;
 }
 
 impl<M: Message> IntoOutput for M {
-    fn into_output(self) -> Result<Output, Failure> {
+    fn into_output(self) -> Result<Output, RpcError> {
         let length = self.encoded_len();
         let mut encoded = BytesMut::new();
         check_length(length)?;
@@ -71,7 +71,7 @@ impl<M: Message> IntoOutput for M {
 }
 
 impl<M: Message> IntoOutput for Reply<M> {
-    fn into_output(self) -> Result<Output, Failure> {
+    fn into_output(self) -> Result<Output, RpcError> {
         match self {
             Reply::Whole(message) => message.into_output(),
             Reply::Large(pieces) => Ok(Output::Large(pieces)),
@@ -79,7 +79,7 @@ impl<M: Message> IntoOutput for Reply<M> {
     }
 }
 
-fn check_length(length: usize) -> Result<(), Failure> {
+fn check_length(length: usize) -> Result<(), RpcError> {
     let limit = i32::MAX as usize;
     if length <= limit {
         return Ok(());
@@ -103,26 +103,26 @@ pub(super) trait Source: Send {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         encoder: &mut Encoder,
-    ) -> Poll<Option<Result<(), Failure>>>;
+    ) -> Poll<Option<Result<(), RpcError>>>;
 }
 
-impl<S: Stream<Item = Result<T, Failure>> + Send, T: Encode> Source for S {
+impl<S: Stream<Item = Result<T, RpcError>> + Send, T: Encode> Source for S {
     fn poll_encode(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         encoder: &mut Encoder,
-    ) -> Poll<Option<Result<(), Failure>>> {
+    ) -> Poll<Option<Result<(), RpcError>>> {
         Poll::Ready(ready!(self.poll_next(cx)).map(|item| item?.encode_to(encoder)))
     }
 }
 
 /// An item of a response stream: a message, or a [`Part`].
 pub(super) trait Encode {
-    fn encode_to(self, encoder: &mut Encoder) -> Result<(), Failure>;
+    fn encode_to(self, encoder: &mut Encoder) -> Result<(), RpcError>;
 }
 
 impl<M: Message> Encode for M {
-    fn encode_to(self, encoder: &mut Encoder) -> Result<(), Failure> {
+    fn encode_to(self, encoder: &mut Encoder) -> Result<(), RpcError> {
         let length = self.encoded_len();
         check_length(length)?;
         if encoder.is_gzip {
@@ -137,7 +137,7 @@ impl<M: Message> Encode for M {
 }
 
 impl<M: Message> Encode for Part<M> {
-    fn encode_to(self, encoder: &mut Encoder) -> Result<(), Failure> {
+    fn encode_to(self, encoder: &mut Encoder) -> Result<(), RpcError> {
         match self {
             Part::Whole(message) => return message.encode_to(encoder),
             Part::Piece { data, is_last } => encoder.push(data, is_last),
@@ -221,7 +221,7 @@ fn large(
     }
 
     // A write may have been applied, so the code must not invite a retry.
-    let internal = |error: Failure| error.with_code(Code::Internal);
+    let internal = |error: RpcError| error.with_code(Code::Internal);
     if is_gzip && pieces.lists.is_in_memory() {
         return Box::pin(stream::once(async move {
             let mut gzip = Gzip::new();
@@ -252,7 +252,7 @@ pub(super) fn respond(
     output: Output,
     Accounts { record, metrics }: Accounts,
     received: Arc<Mutex<Received>>,
-    cutoff: Option<BoxFuture<'static, Failure>>,
+    cutoff: Option<BoxFuture<'static, RpcError>>,
 ) -> Response<Body> {
     let is_gzip = grpc::is_gzip(call.headers());
     let mut response = grpc::response(Body::empty());
@@ -303,13 +303,13 @@ struct Responses {
     /// The messages that have not been encoded, or `None` after the last one.
     source: Option<Pin<Box<dyn Source>>>,
     /// Resolves when the stream must be closed early.
-    cutoff: Option<BoxFuture<'static, Failure>>,
+    cutoff: Option<BoxFuture<'static, RpcError>>,
     encoder: Encoder,
     is_stream: bool,
     is_write: bool,
     is_endless: bool,
     /// The error that follows the encoded messages.
-    failure: Option<Failure>,
+    failure: Option<RpcError>,
     is_finished: bool,
     member: Handle,
     connection: Arc<Connection>,
@@ -338,7 +338,7 @@ impl Responses {
         Frame::data(keeping(data, unsent))
     }
 
-    fn trailers(&mut self, failure: Option<Failure>) -> Result<Frame<Bytes>, Status> {
+    fn trailers(&mut self, failure: Option<RpcError>) -> Result<Frame<Bytes>, Status> {
         self.source = None;
         self.is_finished = true;
         let status = failure.map_or_else(|| Status::ok(""), Status::from);

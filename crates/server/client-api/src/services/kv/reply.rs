@@ -22,7 +22,7 @@ use http_stack::{
     payload::{Builder, Payload, SHARED_MIN_BYTES},
 };
 use member_runtime::{
-    common::Failure,
+    common::RpcError,
     reads::{Kvs, Lists},
 };
 use mvcc::{ListSize, Value};
@@ -56,7 +56,7 @@ impl<M: IntoTemplate> Reply<M> {
     }
 
     /// Returns the whole message, for a caller within the member that has asked for few keys.
-    pub(crate) async fn whole(self) -> Result<M, Failure> {
+    pub(crate) async fn whole(self) -> Result<M, RpcError> {
         let mut pieces = match self {
             Reply::Whole(message) => return Ok(message),
             Reply::Large(pieces) => pieces,
@@ -88,7 +88,7 @@ enum Part {
 
 impl Pieces {
     /// Returns the next piece, or `None` after the last. It must not be called after a failure.
-    pub(crate) async fn next(&mut self) -> Result<Option<Payload>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Payload>, RpcError> {
         let mut piece = Builder::with_capacity(2, 0);
         while let Some(part) = self.parts.front_mut() {
             match part {
@@ -134,13 +134,13 @@ fn append(
     value: Value,
     unsent: &mut ListSize,
     piece: &mut Builder,
-) -> Result<(), Failure> {
+) -> Result<(), RpcError> {
     let length = value.length();
     unsent.keys -= 1;
     let left = unsent.bytes.checked_sub(1 + encoded_len_varint(length as u64) + length);
     unsent.bytes = left.filter(|left| (*left == 0) == (unsent.keys == 0)).ok_or_else(|| {
         let text = "etcdserver: the response does not have the length that was measured";
-        Failure::new(Code::Internal, text.into())
+        RpcError::new(Code::Internal, text.into())
     })?;
     encode_key(field, WireType::LengthDelimited, piece.short());
     encode_varint(length as u64, piece.short());

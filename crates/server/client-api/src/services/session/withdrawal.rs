@@ -22,7 +22,7 @@ use api::{
 use bytes::Bytes;
 use member_runtime::{
     auth::Caller,
-    common::Failure,
+    common::RpcError,
     peers::contenders::{Ticket, Write},
     proposals::Receipt,
     status::StopDelay,
@@ -123,7 +123,7 @@ impl Withdrawal {
         let progress = member.progress();
         let late_at = Instant::now() + prompt;
         let mut pause = member.limits().heartbeat;
-        let mut error = Failure::from(Error::Timeout);
+        let mut error = RpcError::from(Error::Timeout);
 
         loop {
             let is_late = Instant::now() >= late_at;

@@ -22,7 +22,7 @@ use api::{
 };
 use auth::{AuthStore, Identity, User};
 use bytes::Bytes;
-use member_runtime::{auth::Caller, common::Failure, handle::Handle};
+use member_runtime::{auth::Caller, common::RpcError, handle::Handle};
 use parking_lot::Mutex;
 use watch::request::Action;
 
@@ -109,14 +109,14 @@ impl Permissions {
     }
 
     /// Returns the watchers that must be cancelled now, or the error that closes the stream.
-    pub(super) fn take_lost(&self) -> Result<Vec<i64>, Failure> {
+    pub(super) fn take_lost(&self) -> Result<Vec<i64>, RpcError> {
         if self.is_checked() {
             return Ok(Vec::new());
         }
         let mut state = self.state.lock();
         self.check(&mut state);
         if let Some(error) = state.outdated {
-            return Err(Failure::from(error).with_code(Code::Unavailable));
+            return Err(RpcError::from(error).with_code(Code::Unavailable));
         }
 
         let is_new = |has_begun: &mut bool| !std::mem::replace(has_begun, true);

@@ -4,7 +4,7 @@ use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use api::ids::{ClusterId, MemberId};
-use datadir::{DataDir, Failure, Fence, Held, Note, Recovered, Staged};
+use datadir::{DataDir, Fence, Held, Note, Recovered, RecoveryFailure, Staged};
 use member_runtime::{peers::client::PeerClient, running::Parts};
 use membership::Member;
 use parking_lot::Mutex;
@@ -338,7 +338,7 @@ impl Starting for Driver<Stopped<'_>> {
             "failed to recover the cluster; the member is unchanged"
         );
         // If the disk is full, the server log is the only report.
-        let _ = self.local.dir.write(&Failure(error));
+        let _ = self.local.dir.write(&RecoveryFailure(error));
     }
 }
 

@@ -15,7 +15,7 @@ use api::{etcdserverpb::AlarmType, ids::MemberId};
 use config::GoDuration;
 use logging::strings;
 use member_runtime::{
-    common::Failure, handle::Handle, peers::client::hash_kv::PeerHash, status::MemberStatus,
+    common::RpcError, handle::Handle, peers::client::hash_kv::PeerHash, status::MemberStatus,
 };
 use mvcc::{HashKv, ReadError};
 use tokio::{
@@ -96,7 +96,7 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
 }
 
 /// Compares the members at the current revision, and raises at most one alarm.
-async fn check_now(handle: &Handle) -> Result<(), Failure> {
+async fn check_now(handle: &Handle) -> Result<(), RpcError> {
     let began = std::time::Instant::now();
     let first = own_hash(handle, 0).await?;
     let peers = peer_hashes(handle, first.revision, 3 * began.elapsed()).await;
@@ -169,7 +169,7 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
     tracing::info!("number-of-hashes-checked" = count, "finished compaction hash check");
 }
 
-async fn own_hash(handle: &Handle, revision: i64) -> Result<HashKv, Failure> {
+async fn own_hash(handle: &Handle, revision: i64) -> Result<HashKv, RpcError> {
     Ok(hash(&handle.status, revision).await?)
 }
 

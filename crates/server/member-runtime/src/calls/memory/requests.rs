@@ -10,11 +10,11 @@ use super::{
     budget::{BUFFER_BYTES, LANE_PARTS, RETRY, lane_bytes},
     reservation::Reservation,
 };
-use crate::{calls::Connection, common::Failure};
+use crate::{calls::Connection, common::RpcError};
 
 impl Connection {
     /// Refuses a request if not even that part of it fits which its client may send while it waits.
-    pub fn check_can_wait(&self) -> Result<(), Failure> {
+    pub fn check_can_wait(&self) -> Result<(), RpcError> {
         let buffers = self.clients.budget.buffers.load(Relaxed);
         if self.could_take(BUFFER_BYTES, buffers, Need::Urgent) {
             Ok(())
@@ -28,7 +28,7 @@ impl Connection {
     /// Clients send the frames of their requests in turns, so the waiting ones need memory too
     /// before any other completes. Beyond half of the budget, requests therefore pass through a
     /// narrow lane.
-    pub async fn wait_to_receive(self: Arc<Self>, bytes: usize) -> Result<Reservation, Failure> {
+    pub async fn wait_to_receive(self: Arc<Self>, bytes: usize) -> Result<Reservation, RpcError> {
         self.check_fits("the request", bytes)?;
         if bytes <= SMALL_BYTES || self.could_take(bytes, 0, Need::Ahead) {
             return Ok(self.hold(bytes));

@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 use member_core::fair::memory::{Need, SMALL_BYTES};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::{calls::Connection, common::Failure};
+use crate::{calls::Connection, common::RpcError};
 
 /// A part of the budget, which is returned when this is dropped.
 pub struct Reservation {
@@ -29,7 +29,7 @@ impl Reservation {
     }
 
     /// Grows to at least `bytes` or fails at once. It is for memory that waiting would not save.
-    pub fn grow_to(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
+    pub fn grow_to(&mut self, bytes: usize, need: Need) -> Result<(), RpcError> {
         self.connection.check_fits("the request", bytes)?;
         if !self.try_grow_to(bytes, need) {
             // Others may have exceeded the budget, which is no reason to refuse a modest client.
@@ -48,7 +48,7 @@ impl Reservation {
 
     /// Grows with a request body, of which `received` bytes have arrived and at least `left`
     /// follow. It waits once, when the body turns out to be large.
-    pub async fn receive(&mut self, received: usize, left: usize) -> Result<(), Failure> {
+    pub async fn receive(&mut self, received: usize, left: usize) -> Result<(), RpcError> {
         // A buffer that grows doubles its capacity.
         let bytes = 2 * (received + left);
         if self.bytes <= SMALL_BYTES && bytes > SMALL_BYTES {

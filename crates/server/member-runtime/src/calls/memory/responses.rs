@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     calls::{Client, Clients, Connection, Record},
-    common::Failure,
+    common::RpcError,
 };
 
 /// How long the responses of a connection wait while none of them gets memory. It is long, because
@@ -84,7 +84,7 @@ impl LongResponse {
     }
 
     /// Waits for memory without which the response cannot continue.
-    pub(crate) async fn reserve(&mut self, bytes: usize) -> Result<Reservation, Failure> {
+    pub(crate) async fn reserve(&mut self, bytes: usize) -> Result<Reservation, RpcError> {
         let mut last_move = (self.moves(), Instant::now());
         loop {
             let memory = self.reserve_in_budget(bytes, Need::Ordinary);

@@ -9,7 +9,7 @@ use member_core::fair::memory::{budget, own_memory, to_close};
 use super::budget::{Account, BUFFER_BYTES};
 use crate::{
     calls::{Clients, Connection},
-    common::{Failure, Limit},
+    common::{Limit, RpcError},
     limits::Limits,
 };
 
@@ -99,7 +99,7 @@ impl Connection {
              that it holds",
             self.held()
         );
-        self.refuse(Limit::Stalled, Failure::new(Code::Unavailable, text.into()));
+        self.refuse(Limit::Stalled, RpcError::new(Code::Unavailable, text.into()));
         self.account.evicted.notify_waiters();
     }
 

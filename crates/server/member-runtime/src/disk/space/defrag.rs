@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 use super::{COMMIT_BYTES, DefragRequest, demand::Demand, estimate::Estimate, keeper, quota};
 use crate::{
-    common::Failure,
+    common::RpcError,
     disk::{
         commit::{bounded, hurrying},
         store_handle::StoreHandle,
@@ -38,7 +38,7 @@ const LOW_BYTES: u64 = 1 << 30;
 
 /// Requests a defragmentation and waits for at most `timeout`. After that, it continues in the
 /// background.
-pub async fn request(handle: &StoreHandle, timeout: Duration) -> Result<(), Failure> {
+pub async fn request(handle: &StoreHandle, timeout: Duration) -> Result<(), RpcError> {
     let (sender, result) = oneshot::channel();
     {
         let mut requests = handle.disks.requests.lock();
@@ -263,7 +263,7 @@ async fn attempt(
     copy: CopySize,
     reason: Reason,
     trigger: &mut Trigger,
-) -> Result<(), Failure> {
+) -> Result<(), RpcError> {
     let usual_spare = if reason == Reason::Request { REQUESTED_SPARE_BYTES } else { SPARE_BYTES };
     let demand = demand(handle, copy.bytes, usual_spare);
     check_free_space(handle, demand.total())?;
@@ -278,7 +278,7 @@ async fn attempt(
     outcome
 }
 
-async fn run_on_thread(handle: StoreHandle, spare: u64) -> Result<(), Failure> {
+async fn run_on_thread(handle: StoreHandle, spare: u64) -> Result<(), RpcError> {
     let (sender, outcome) = oneshot::channel();
     let work = move || {
         executor::priority::set_background();
@@ -292,7 +292,7 @@ async fn run_on_thread(handle: StoreHandle, spare: u64) -> Result<(), Failure> {
 }
 
 /// Runs all steps of a defragmentation. After a failure, the remaining steps delete the copy.
-fn take_steps(handle: &StoreHandle, spare: u64) -> Result<(), Failure> {
+fn take_steps(handle: &StoreHandle, spare: u64) -> Result<(), RpcError> {
     let mut outcome = Ok(());
     let mut may_swap = false;
     while !handle.status.progress.stopping() {
@@ -338,7 +338,7 @@ fn rest(step: Defragmented, took: Duration, is_disk_full: bool) -> Duration {
     if hurries { Duration::ZERO } else { pause(step, took) }
 }
 
-fn check_free_space(handle: &StoreHandle, needed: u64) -> Result<(), Failure> {
+fn check_free_space(handle: &StoreHandle, needed: u64) -> Result<(), RpcError> {
     let free = handle.disks.store_free.load(Ordering::Relaxed);
     if free >= needed && !handle.disks.is_disk_full() {
         return Ok(());
@@ -349,11 +349,11 @@ fn check_free_space(handle: &StoreHandle, needed: u64) -> Result<(), Failure> {
         size::bytes(needed),
         size::bytes(free)
     );
-    Err(Failure::new(Code::ResourceExhausted, message.into()))
+    Err(RpcError::new(Code::ResourceExhausted, message.into()))
 }
 
-fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::new(Code::Unknown, error.to_string().into())
+fn failed(error: impl std::fmt::Display) -> RpcError {
+    RpcError::new(Code::Unknown, error.to_string().into())
 }
 
 #[cfg(test)]

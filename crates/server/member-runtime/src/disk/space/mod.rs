@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use self::{estimate::Estimate, pulse::Pulse, volume::Volumes};
-use crate::common::Failure;
+use crate::common::RpcError;
 
 /// The space that the next commit may need beyond the pending writes. It copies the pages that it
 /// changes, and the originals become free only one commit later. Large pages need more.
@@ -65,7 +65,7 @@ struct DefragRequest {
     revision: i64,
     /// Until when slow readers may delay the compactions up to that revision.
     readers_until: Instant,
-    result: oneshot::Sender<Result<(), Failure>>,
+    result: oneshot::Sender<Result<(), RpcError>>,
 }
 
 /// State shared by the writes that check for free space.

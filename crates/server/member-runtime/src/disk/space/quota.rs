@@ -9,7 +9,7 @@ use super::{
     keeper::{refresh_size, space, warn},
 };
 use crate::{
-    common::Failure,
+    common::RpcError,
     disk::{commit::flush, store_handle::StoreHandle},
 };
 
@@ -20,7 +20,7 @@ impl StoreHandle {
     /// Rejects a write that does not fit. Like etcd, callers check this before anything else.
     /// Exceeding the quota raises the NOSPACE alarm. A full disk affects only this member, until
     /// there is space.
-    pub async fn check_quota(&self, cost: u64) -> Result<(), Failure> {
+    pub async fn check_quota(&self, cost: u64) -> Result<(), RpcError> {
         if self.disks.count_write(cost) {
             Box::pin(measure_in_background(self)).await;
         }
@@ -43,7 +43,7 @@ async fn measure_in_background(handle: &StoreHandle) {
     let _in_time = tokio::time::timeout(WAIT_MAX, work).await;
 }
 
-async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
+async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), RpcError> {
     // With the alarm on, the write is refused in any case.
     let has_alarm = || handle.status.shared.alarms().has(AlarmType::Nospace);
     if !has_alarm() {

@@ -3,7 +3,7 @@
 use api::error::Code;
 use member_core::renewals::NotPrimary;
 
-use crate::common::Failure;
+use crate::common::RpcError;
 
 /// Why this member could not renew a lease or report its remaining time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum LeaseFailure {
     NotFound,
     /// This member is not the primary lessor, so the request must go to another one.
     NotPrimary,
-    Failed(Failure),
+    Failed(RpcError),
 }
 
 impl From<NotPrimary> for LeaseFailure {
@@ -20,14 +20,14 @@ impl From<NotPrimary> for LeaseFailure {
     }
 }
 
-impl From<Failure> for LeaseFailure {
-    fn from(failure: Failure) -> LeaseFailure {
+impl From<RpcError> for LeaseFailure {
+    fn from(failure: RpcError) -> LeaseFailure {
         LeaseFailure::Failed(failure)
     }
 }
 
 /// Returns etcd's error for a member that is not the primary lessor. Forwarding members retry after
 /// it.
-pub fn not_primary() -> Failure {
-    Failure::new(Code::Unknown, "not a primary lessor".into())
+pub fn not_primary() -> RpcError {
+    RpcError::new(Code::Unknown, "not a primary lessor".into())
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use self::renew::RETRY;
 use crate::{
-    common::Failure, handle::Handle, peers::client::lease::LeaseError,
+    common::RpcError, handle::Handle, peers::client::lease::LeaseError,
     status::leadership::time_left,
 };
 
@@ -32,7 +32,7 @@ pub use renew::{renew, renew_at_once, renew_here, renew_one_here};
 pub async fn time_to_live(
     handle: &Handle,
     request: LeaseTimeToLiveRequest,
-) -> Result<LeaseTimeToLiveResponse, Failure> {
+) -> Result<LeaseTimeToLiveResponse, RpcError> {
     let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
     let deadline = Instant::now() + handle.limits().request_timeout;
 

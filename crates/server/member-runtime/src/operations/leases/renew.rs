@@ -12,7 +12,7 @@ use member_core::renewals::{Confirmation, Renewed};
 use tokio::time::{Instant, sleep};
 
 use super::{failure::LeaseFailure, forward};
-use crate::{common::Failure, handle::Handle};
+use crate::{common::RpcError, handle::Handle};
 
 /// The pause between two attempts to reach the leader.
 pub(super) const RETRY: Duration = Duration::from_millis(50);
@@ -24,8 +24,8 @@ const STEP: usize = 1024;
 pub async fn renew(
     handle: &Handle,
     ids: &[LeaseId],
-    permit: impl Fn(LeaseId) -> Result<(), Failure>,
-) -> Result<Vec<Renewed>, Failure> {
+    permit: impl Fn(LeaseId) -> Result<(), RpcError>,
+) -> Result<Vec<Renewed>, RpcError> {
     let deadline = Instant::now() + handle.limits().request_timeout;
 
     if handle.status.leads() && handle.reader.ensure_leadership().await {
@@ -126,8 +126,8 @@ pub async fn renew_one_here(handle: &Handle, id: LeaseId) -> Result<i64, LeaseFa
 /// not.
 fn permitted(
     ids: &[LeaseId],
-    permit: impl Fn(LeaseId) -> Result<(), Failure>,
-) -> Result<&[LeaseId], Failure> {
+    permit: impl Fn(LeaseId) -> Result<(), RpcError>,
+) -> Result<&[LeaseId], RpcError> {
     for (at, id) in ids.iter().enumerate() {
         match permit(*id) {
             Ok(()) => {}
@@ -175,7 +175,7 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
 
 /// Clears the checkpoints of leases before their renewal. A new leader would otherwise restore the
 /// shorter remaining time.
-async fn clear_checkpoints(handle: &Handle, ids: &[LeaseId]) -> Result<(), Failure> {
+async fn clear_checkpoints(handle: &Handle, ids: &[LeaseId]) -> Result<(), RpcError> {
     let cleared = ids.iter().map(|id| LeaseCheckpoint { id: id.0, remaining_ttl: 0 });
     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints: cleared.collect() });
     handle.proposer.propose(InternalRaftRequest { lease_checkpoint, ..Default::default() }).await?;

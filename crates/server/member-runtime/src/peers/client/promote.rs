@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use membership::Member;
 
 use super::{PeerClient, PeerRequest, PeerResponse};
-use crate::common::Failure;
+use crate::common::RpcError;
 
 /// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught
 /// up.
@@ -25,7 +25,7 @@ pub enum Promotion {
     /// No response arrived from this URL.
     Unreachable(String),
     /// The leader rejected the promotion, and a retry would not help.
-    Refused(Failure),
+    Refused(RpcError),
     /// The member is not the leader, or failed for an unknown reason.
     Retry(String),
 }

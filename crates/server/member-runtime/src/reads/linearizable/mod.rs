@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    common::{Failure, Inbox, NodeEvent, RequestIds, clock},
+    common::{Inbox, NodeEvent, RequestIds, RpcError, clock},
     status::MemberStatus,
     telemetry::Observers,
 };
@@ -20,7 +20,7 @@ use crate::{
 const RETRY: Duration = Duration::from_millis(500);
 
 /// A waiting read, and the thread that runs its task.
-type Waiter = (Option<Arc<ThreadQueue>>, oneshot::Sender<Result<(), Failure>>);
+type Waiter = (Option<Arc<ThreadQueue>>, oneshot::Sender<Result<(), RpcError>>);
 
 /// What other threads tell the task that runs the rounds.
 enum Notice {

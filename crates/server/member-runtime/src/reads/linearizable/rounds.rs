@@ -22,12 +22,12 @@ use tokio::{
 };
 
 use super::{Notice, RETRY, Reader, Waiter};
-use crate::common::{Failure, NodeEvent};
+use crate::common::{NodeEvent, RpcError};
 
 impl Reader {
     /// Waits until a local read is linearizable: a round that began after this call has finished,
     /// and its index is applied.
-    pub async fn linearizable(self: &Arc<Self>) -> Result<(), Failure> {
+    pub async fn linearizable(self: &Arc<Self>) -> Result<(), RpcError> {
         if self.status.progress.serves_reads() {
             self.observers.outcomes.read_without_wait();
             return Ok(());
@@ -119,7 +119,7 @@ fn request_index(reader: &Reader, timed_out: Option<u64>, now_ms: u64) {
 }
 
 /// Counts and logs a failed round, and returns the error for its reads.
-fn report_failure(reader: &Reader, failed: Failed) -> Failure {
+fn report_failure(reader: &Reader, failed: Failed) -> RpcError {
     if failed != Failed::Unapplied {
         reader.observers.metrics.read_indexes_failed.inc();
     }
@@ -137,7 +137,7 @@ fn report_failure(reader: &Reader, failed: Failed) -> Failure {
     }
 }
 
-fn wake_readers(readers: Vec<Waiter>, result: &Result<(), Failure>) {
+fn wake_readers(readers: Vec<Waiter>, result: &Result<(), RpcError>) {
     let mut batch = JobBatch::default();
     for (home, reader) in readers {
         batch.add(home, (reader, result.clone()));

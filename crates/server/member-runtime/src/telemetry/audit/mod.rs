@@ -37,7 +37,7 @@ use self::{
 };
 use crate::{
     calls::{self, CallKind, CallRequest, Connection, Details, KeyOp, Record, short_method},
-    common::{Failure, Limit},
+    common::{Limit, RpcError},
     status::MemberStatus,
 };
 
@@ -45,12 +45,12 @@ const WATCH: CallKind = CallKind::Grpc(Method::Watch);
 /// The error of an audited call that cannot be recorded.
 const UNAVAILABLE_TEXT: &str =
     "oxetcd: the request was rejected because the audit log cannot be written";
-const UNAVAILABLE: Failure =
-    Failure::new(api::error::Code::Unavailable, Cow::Borrowed(UNAVAILABLE_TEXT))
+const UNAVAILABLE: RpcError =
+    RpcError::new(api::error::Code::Unavailable, Cow::Borrowed(UNAVAILABLE_TEXT))
         .caused_by(Limit::Audit);
 /// The same error for a snapshot, which clients would retry without end if it were `Unavailable`.
-const NO_SNAPSHOT: Failure =
-    Failure::new(api::error::Code::FailedPrecondition, Cow::Borrowed(UNAVAILABLE_TEXT))
+const NO_SNAPSHOT: RpcError =
+    RpcError::new(api::error::Code::FailedPrecondition, Cow::Borrowed(UNAVAILABLE_TEXT))
         .caused_by(Limit::Audit);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -119,7 +119,7 @@ impl Audit {
     }
 
     /// Rejects a call to an audited method while the log cannot be written, if that is the policy.
-    pub fn admit(&self, kind: CallKind) -> Result<(), Failure> {
+    pub fn admit(&self, kind: CallKind) -> Result<(), RpcError> {
         match self.log.get() {
             Some(log) if log.must_reject(kind) => log.reject().map_err(|failure| {
                 if kind == CallKind::Grpc(Method::Snapshot) { NO_SNAPSHOT } else { failure }
@@ -129,7 +129,7 @@ impl Audit {
     }
 
     /// Like [`Audit::admit`], for the current call once its client and keys are known.
-    pub(crate) fn admit_proposal(&self) -> Result<(), Failure> {
+    pub(crate) fn admit_proposal(&self) -> Result<(), RpcError> {
         let Some(log) = self.log.get().filter(|log| log.rejects && log.queue.is_failing()) else {
             return Ok(());
         };
@@ -151,7 +151,7 @@ impl Audit {
         method: &str,
         key: &[u8],
         revision: i64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RpcError> {
         let Some(log) = self.log.get() else { return Ok(()) };
         if log.rejects && log.queue.is_failing() {
             return log.reject();
@@ -288,7 +288,7 @@ impl Log {
             && matches!(self.filter.class(kind), Class::Read | Class::Write)
     }
 
-    fn reject(&self) -> Result<(), Failure> {
+    fn reject(&self) -> Result<(), RpcError> {
         self.rejected.fetch_add(1, Ordering::Relaxed);
         Err(UNAVAILABLE)
     }

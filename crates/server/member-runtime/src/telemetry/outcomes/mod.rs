@@ -18,7 +18,7 @@ use self::{
     incident::{Affected, History},
     stages::{LongSteps, Stages},
 };
-use crate::common::{Failure, clock::Clock};
+use crate::common::{RpcError, clock::Clock};
 
 /// A request that succeeds after this time is slow.
 const SLOW: Duration = Duration::from_secs(1);
@@ -144,7 +144,7 @@ impl Attempt<'_> {
     }
 
     /// Ends the request, which has succeeded if there is no `failure`.
-    pub(crate) fn end(&mut self, failure: Option<&Failure>) {
+    pub(crate) fn end(&mut self, failure: Option<&RpcError>) {
         let Some(tally) = self.tally.take() else { return };
         let took = self.took(tally);
         let Some(failure) = failure else {

@@ -19,7 +19,7 @@ use crate::{
         clocks::Wait,
     },
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The state of a replay of the log.
@@ -34,14 +34,14 @@ struct Seen {
 impl History {
     /// Checks all responses against the committed log. Returns the final model, and each
     /// operation's position in the log.
-    pub(in crate::cluster) fn check(&self) -> Result<(Model, BTreeMap<usize, u64>), Failure> {
+    pub(in crate::cluster) fn check(&self) -> Result<(Model, BTreeMap<usize, u64>), RunError> {
         let (model, positions) = self.check_responses()?;
         self.check_order(&positions)?;
         Ok((model, positions))
     }
 
     /// Replays the log on the model, and compares the responses with it.
-    fn check_responses(&self) -> Result<(Model, BTreeMap<usize, u64>), Failure> {
+    fn check_responses(&self) -> Result<(Model, BTreeMap<usize, u64>), RunError> {
         let mut positions = BTreeMap::new();
         let mut reads = self.reads_by_position();
         let mut model = Model::new();
@@ -89,7 +89,7 @@ impl History {
         reads
     }
 
-    fn check_compacted(&self, index: u64, model: &Model) -> Result<(), Failure> {
+    fn check_compacted(&self, index: u64, model: &Model) -> Result<(), RunError> {
         let mut reported = self.compacted.range((index, i64::MIN)..=(index, i64::MAX));
         let expected = model.keys.compacted;
         match reported.find(|(_, revision)| *revision != expected) {
@@ -101,7 +101,7 @@ impl History {
         }
     }
 
-    fn check_abandoned(&self, seen: &Seen) -> Result<(), Failure> {
+    fn check_abandoned(&self, seen: &Seen) -> Result<(), RunError> {
         for id in &self.abandoned {
             ran(Check::AbandonedWrites);
             if seen.ids.contains(id) {
@@ -118,11 +118,11 @@ impl History {
         model: &mut Model,
         seen: &mut Seen,
         positions: &mut BTreeMap<usize, u64>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let index = committed.entry.index;
         let request =
             InternalRaftRequest::decode(committed.entry.data.clone()).map_err(|error| {
-                Failure::new(Check::LogsMatch, format!("entry {index} is no request: {error}"))
+                RunError::new(Check::LogsMatch, format!("entry {index} is no request: {error}"))
             })?;
         let id = request.header.as_ref().map_or(0, |header| header.id);
 
@@ -180,7 +180,7 @@ impl History {
         Expiry { lease, member, decided_us, applied, proposed_us }: Expiry,
         model: &Model,
         grants: &BTreeMap<i64, u64>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let leases = &model.leases;
         let Some((since_ms, ttl)) = leases.since_ms(lease).zip(leases.ttl(lease)) else {
             return Ok(());
@@ -209,7 +209,7 @@ impl History {
     }
 
     /// Checks that every acknowledged write is in the log.
-    fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), Failure> {
+    fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), RunError> {
         for (at, operation) in self.operations.iter().enumerate() {
             let (Call::Change(request), Some((_, Reply::Changed(_)))) =
                 (&operation.call, &operation.ended)
@@ -227,7 +227,7 @@ impl History {
         Ok(())
     }
 
-    fn check_read(&self, at: usize, model: &mut Model) -> Result<(), Failure> {
+    fn check_read(&self, at: usize, model: &mut Model) -> Result<(), RunError> {
         let operation = &self.operations[at];
         if let Some((_, Reply::Renewed(renewal))) = &operation.ended {
             return match model.renewed(renewal.lease, renewal.at_us / 1000) {
@@ -292,7 +292,7 @@ impl History {
 
     /// Checks that an operation which ended before another began precedes it in the log. A read may
     /// have the same position.
-    fn check_order(&self, positions: &BTreeMap<usize, u64>) -> Result<(), Failure> {
+    fn check_order(&self, positions: &BTreeMap<usize, u64>) -> Result<(), RunError> {
         let mut ends: Vec<(u64, u64)> = Vec::new();
         let mut begins: Vec<(u64, usize)> = Vec::new();
         for (at, operation) in self.operations.iter().enumerate() {
@@ -346,7 +346,7 @@ fn check_claim(
     model: &Model,
     request: &InternalRaftRequest,
     index: u64,
-) -> Result<(), Failure> {
+) -> Result<(), RunError> {
     let Claim::Counted { before } = claim else { return Ok(()) };
     // The claim applies only if the transaction's comparisons succeed.
     let mut after = model.clone();

@@ -53,7 +53,7 @@ use crate::{
         member::{Output, Packet},
     },
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const ROUND_MS: u64 = 100;
@@ -119,7 +119,7 @@ impl World {
         &mut self,
         mut left: Vec<(MemberReport, Disk)>,
         mut rng: StdRng,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let all: Vec<MemberReport> = left.iter().map(|(one, _)| one.clone()).collect();
         // Members that do not know each other's addresses cannot reach each other.
         let current = plan::members(&all);
@@ -187,7 +187,7 @@ impl World {
 }
 
 impl Aftermath {
-    fn run(&mut self) -> Result<(), Failure> {
+    fn run(&mut self) -> Result<(), RunError> {
         tally::ran(Check::Recovery);
         for round in 0..ROUNDS_MAX {
             self.round = round;
@@ -221,7 +221,7 @@ impl Aftermath {
         self.settle().or_else(|what| fail(Check::Recovery, what))
     }
 
-    fn inject_faults(&mut self) -> Result<(), Failure> {
+    fn inject_faults(&mut self) -> Result<(), RunError> {
         if self.round == 0 || self.rng.random_bool(0.03) {
             let sides = self.rng.random_range(1..=3);
             self.hosts.iter_mut().for_each(|host| host.side = self.rng.random_range(0..sides));
@@ -303,7 +303,7 @@ impl Aftermath {
     }
 
     /// Lets one round pass for a host.
-    fn act(&mut self, host: usize) -> Result<(), Failure> {
+    fn act(&mut self, host: usize) -> Result<(), RunError> {
         if !self.server(host).is_up() && self.hosts[host].starts <= self.round {
             self.boot(host);
         }
@@ -320,7 +320,7 @@ impl Aftermath {
         self.feed(host, Input::Tick)
     }
 
-    fn write(&mut self, host: usize) -> Result<(), Failure> {
+    fn write(&mut self, host: usize) -> Result<(), RunError> {
         let ticket = self.id();
         let request = InternalRaftRequest {
             header: Some(RequestHeader { id: ticket, ..RequestHeader::default() }),
@@ -330,7 +330,7 @@ impl Aftermath {
         self.feed(host, Input::Propose { ticket, data: request.encode_to_vec().into() })
     }
 
-    fn drain(&mut self, host: usize) -> Result<(), Failure> {
+    fn drain(&mut self, host: usize) -> Result<(), RunError> {
         let (cluster, member) = self.server(host).ids();
         let Some(live) = &mut self.hosts[host].server.process.live else { return Ok(()) };
         for output in live.work(self.round * ROUND_MS)? {
@@ -348,7 +348,7 @@ impl Aftermath {
         Ok(())
     }
 
-    fn applied(&mut self, cluster: u64, entry: Entry) -> Result<(), Failure> {
+    fn applied(&mut self, cluster: u64, entry: Entry) -> Result<(), RunError> {
         tally::ran(Check::LogsMatch);
         let log = self.logs.entry(cluster).or_default();
         match log.get(entry.index as usize - 1) {
@@ -369,7 +369,7 @@ impl Aftermath {
         Ok(())
     }
 
-    fn deliver(&mut self) -> Result<(), Failure> {
+    fn deliver(&mut self) -> Result<(), RunError> {
         for (from, cluster, packet) in std::mem::take(&mut self.packets) {
             let member = packet.message.to;
             let is_snapshot = packet.database.is_some();

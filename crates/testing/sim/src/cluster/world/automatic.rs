@@ -37,7 +37,7 @@ use crate::{
         member::{Live, Output, Packet},
     },
     tally::{self, Strike, struck},
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
 const PODS: usize = 5;
@@ -88,7 +88,7 @@ struct Installation {
 }
 
 /// Runs one installation. The same seed always has the same result.
-pub fn run(seed: u64) -> Result<Report, Failure> {
+pub fn run(seed: u64) -> Result<Report, RunError> {
     let mut rng = StdRng::seed_from_u64(seed ^ 0xa070_a070);
     let mut tuning = Tuning::draw(&mut rng);
     tuning.lmdb = false;
@@ -118,13 +118,13 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
         rng,
     };
     all.run(seed)
-        .map_err(|it| Failure::new(it.check, format!("{}\n{}", it.what, all.describe())))?;
+        .map_err(|it| RunError::new(it.check, format!("{}\n{}", it.what, all.describe())))?;
     let digest = crc32c::crc32c(all.describe().as_bytes()).into();
     Ok(Report { simulated_us: all.now_ms() * 1000, digest, ..all.report })
 }
 
 impl Installation {
-    fn run(&mut self, seed: u64) -> Result<(), Failure> {
+    fn run(&mut self, seed: u64) -> Result<(), RunError> {
         let mut faults = operator::draw_faults(&mut self.rng);
         if seed % careless::LEFTOVER_EVERY == 1 {
             self.leave_recovery_behind()?;
@@ -159,7 +159,7 @@ impl Installation {
         self.fail_unsettled()
     }
 
-    fn step(&mut self) -> Result<(), Failure> {
+    fn step(&mut self) -> Result<(), RunError> {
         self.round += 1;
         self.continue_resize()?;
         self.copy_volumes();
@@ -233,7 +233,7 @@ impl Installation {
         self.running(from, ids).filter(|to| !self.pods[*to].is_fork())
     }
 
-    fn propose(&mut self, pod: usize, request: InternalRaftRequest) -> Result<(), Failure> {
+    fn propose(&mut self, pod: usize, request: InternalRaftRequest) -> Result<(), RunError> {
         let ticket = self.id();
         let header = Some(RequestHeader { id: ticket, ..RequestHeader::default() });
         let data = InternalRaftRequest { header, ..request }.encode_to_vec().into();
@@ -243,7 +243,7 @@ impl Installation {
         })
     }
 
-    fn feed(&mut self, pod: usize, input: Input) -> Result<(), Failure> {
+    fn feed(&mut self, pod: usize, input: Input) -> Result<(), RunError> {
         self.drive(pod, |live, now_ms| live.handle(input, now_ms))
     }
 
@@ -251,8 +251,8 @@ impl Installation {
     fn drive(
         &mut self,
         pod: usize,
-        action: impl FnOnce(&mut Live, u64) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        action: impl FnOnce(&mut Live, u64) -> Result<(), RunError>,
+    ) -> Result<(), RunError> {
         let now_ms = self.now_ms();
         let cluster = self.pods[pod].ids().0;
         let server = &mut self.pods[pod].server;
@@ -285,7 +285,7 @@ impl Installation {
         Ok(())
     }
 
-    fn applied(&mut self, pod: usize, entry: Entry) -> Result<(), Failure> {
+    fn applied(&mut self, pod: usize, entry: Entry) -> Result<(), RunError> {
         self.check_entry(pod, &entry)?;
         let Pod { server, process, .. } = &mut self.pods[pod];
         if entry.r#type != EntryType::EntryNormal as i32 {
@@ -302,7 +302,7 @@ impl Installation {
         self.acknowledge(pod, put.key)
     }
 
-    fn deliver(&mut self) -> Result<(), Failure> {
+    fn deliver(&mut self) -> Result<(), RunError> {
         for (from, cluster, packet) in std::mem::take(&mut self.packets) {
             if self.is_late() {
                 self.packets.push((from, cluster, packet));

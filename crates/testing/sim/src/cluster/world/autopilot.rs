@@ -27,7 +27,7 @@ use crate::{
         swarm::FaultKind,
     },
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// Both timeouts of the policy. They are shorter than some pauses and partitions, and longer than a
@@ -72,7 +72,7 @@ impl Pilots {
         learners: &[u64],
         clocks: &Clocks,
         now_us: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let id = step.member().0;
         let caught_up = |id| self.acknowledged.get(id) >= self.joined_at.get(id).or(Some(&1));
         let lately =
@@ -126,7 +126,7 @@ impl World {
     }
 
     /// Runs the autopilot of every leader, and lets the operator act.
-    pub(super) fn sample(&mut self) -> Result<(), Failure> {
+    pub(super) fn sample(&mut self) -> Result<(), RunError> {
         self.after(SAMPLE_MS * 1000, Event::Sample);
         for member in self.slots.keys().copied().collect::<Vec<_>>() {
             self.run_autopilot(member)?;
@@ -139,7 +139,7 @@ impl World {
         self.operate()
     }
 
-    fn run_autopilot(&mut self, member: u64) -> Result<(), Failure> {
+    fn run_autopilot(&mut self, member: u64) -> Result<(), RunError> {
         let now_ms = self.clock(member);
         let slot = &self.slots[&member];
         let live =
@@ -219,7 +219,7 @@ impl World {
     }
 
     /// Loses a machine if the membership has not changed yet, or adds a learner.
-    fn operate(&mut self) -> Result<(), Failure> {
+    fn operate(&mut self) -> Result<(), RunError> {
         let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
         let voters = self.voters();
         let untouched = self.members_changed_us == 0 && voters.len() >= 3;

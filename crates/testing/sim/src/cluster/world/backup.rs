@@ -47,7 +47,7 @@ use crate::{
         disk::snapshot_with_v2,
         member::{Live, view, wal_dir},
     },
-    verdict::Failure,
+    verdict::RunError,
 };
 
 pub(in crate::cluster) use self::faults::Incident;
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Ticks a member's shipper, and checks its status.
-    pub(super) fn ship(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn ship(&mut self, member: u64) -> Result<(), RunError> {
         self.schedule(SHIP_US, member, Task::Ship);
         let time_ms = self.wall_ms(member);
         let now_ms = self.clock(member);
@@ -226,7 +226,7 @@ impl World {
         &mut self,
         member: u64,
         event: ShipperEvent,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let now_ms = self.clock(member);
         let life = self.slots[&member].life;
         let Some(backup) = &mut self.backup else { return Ok(()) };
@@ -370,7 +370,7 @@ impl Live {
         }
     }
 
-    fn full_backup(&mut self, time_ms: u64, now_ms: u64) -> Result<(FullBackup, Bytes), Failure> {
+    fn full_backup(&mut self, time_ms: u64, now_ms: u64) -> Result<(FullBackup, Bytes), RunError> {
         self.flush_store(now_ms)?;
         let backend = self.workers.env.backend.clone();
         let view = view(&*backend);

@@ -19,7 +19,7 @@ use crate::{
         history::{Call, Caller, Expiry, Reply},
     },
     requests,
-    verdict::Failure,
+    verdict::RunError,
 };
 
 /// The possible timeouts of a request. Most are short, because a client that waits for an
@@ -31,7 +31,7 @@ const LONG_TIMEOUT_US: u64 = 9_000_000;
 const TTL_MAX: i64 = 8;
 
 impl World {
-    pub(super) fn client_acts(&mut self, client: usize) -> Result<(), Failure> {
+    pub(super) fn client_acts(&mut self, client: usize) -> Result<(), RunError> {
         if self.clients[client].pending.is_some() || self.quiet {
             return Ok(());
         }
@@ -65,7 +65,7 @@ impl World {
     }
 
     /// Sends a request to a member that has just applied a membership change.
-    pub(super) fn probe(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn probe(&mut self, member: u64) -> Result<(), RunError> {
         let running = self.reachable();
         match self.free_probe().filter(|_| running.contains(&member)) {
             Some(client) => self.send_random(client, member, &running),
@@ -73,7 +73,7 @@ impl World {
         }
     }
 
-    fn send_random(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), Failure> {
+    fn send_random(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), RunError> {
         self.log_in(client, member);
         let revision = self.live(member).map_or(1, |live| live.shared().store.revision());
         let caller = self.clients[client].caller.clone();
@@ -111,7 +111,7 @@ impl World {
         client: usize,
         member: u64,
         operation: usize,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         if self.redirects(member, client, operation) {
             return Ok(());
         }
@@ -120,7 +120,7 @@ impl World {
 
     /// Sends a read at a critical moment, such as when a member starts serving reads without
     /// ReadIndex rounds.
-    pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), RunError> {
         let Some(client) = self.free_probe() else { return Ok(()) };
         let revision = self.live(member).map_or(1, |l| l.shared().store.revision());
         let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
@@ -188,7 +188,7 @@ impl World {
         member: u64,
         request: InternalRaftRequest,
         caller: Caller,
-    ) -> Result<usize, Failure> {
+    ) -> Result<usize, RunError> {
         let operation = self.begin(client, Call::Change(Box::new(request.clone())), caller.clone());
         self.send_change(client, member, operation, request, caller)?;
         Ok(operation)
@@ -201,7 +201,7 @@ impl World {
         operation: usize,
         mut request: InternalRaftRequest,
         caller: Caller,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         if self.redirects(member, client, operation) && !is_on(Mutant::RefusedAfterProposal) {
             return Ok(());
         }
@@ -226,7 +226,7 @@ impl World {
         leases: Vec<i64>,
         term: Term,
         (decided_us, applied): (u64, u64),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         for lease in leases {
             let id = self.id();
             let expiry = Expiry { lease, member, decided_us, applied, proposed_us: self.now_us };

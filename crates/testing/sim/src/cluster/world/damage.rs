@@ -8,7 +8,7 @@ use crate::{
     allowance::Allowance,
     cluster::member::wal_dir,
     tally::{Strike, excuse, struck},
-    verdict::{Check, Failure, UNREADABLE_WAL},
+    verdict::{Check, RunError, UNREADABLE_WAL},
 };
 
 /// After this long, a membership change has taken effect or is lost.
@@ -25,7 +25,7 @@ pub(super) enum Damage {
 }
 
 impl Damage {
-    fn allowance_for(self, failure: &Failure) -> Option<Allowance> {
+    fn allowance_for(self, failure: &RunError) -> Option<Allowance> {
         match (self, failure.check) {
             (Damage::Backend, _) if failure.what.contains(CORRUPT_ROW) => {
                 Some(Allowance::CorruptRow)
@@ -44,7 +44,7 @@ impl Damage {
 impl World {
     /// Crashes a member, and flips a bit on its disk or wipes the disk. This affects one member at
     /// a time, and only if the others keep a quorum.
-    pub(super) fn corrupt(&mut self, victim: u64) -> Result<(), Failure> {
+    pub(super) fn corrupt(&mut self, victim: u64) -> Result<(), RunError> {
         // An operator finishes one membership change before starting the next.
         let changed = self.members_changed_us;
         let is_changing = changed > 0 && self.now_us < changed + CHANGE_US;
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Returns the failure of a member, unless it reports the damage that its disk has.
-    pub(super) fn excuse_damage(&self, member: u64, failure: Failure) -> Result<(), Failure> {
+    pub(super) fn excuse_damage(&self, member: u64, failure: RunError) -> Result<(), RunError> {
         let Some(damage) = self.slots[&member].damage else {
             return Err(failure.at(format!("member {member}")));
         };
@@ -107,8 +107,8 @@ impl World {
     pub(super) fn found_corruption(
         &mut self,
         member: u64,
-        failure: Failure,
-    ) -> Result<(), Failure> {
+        failure: RunError,
+    ) -> Result<(), RunError> {
         self.excuse_damage(member, failure)?;
         self.retire(member);
         Ok(())
@@ -137,10 +137,10 @@ mod tests {
 
     #[test]
     fn damage_explains_only_the_report_of_its_own_file() {
-        let wal = Failure::new(Check::Restart, "crc mismatch").at(UNREADABLE_WAL);
-        let row = Failure::new(Check::Storage, CORRUPT_ROW);
-        let other = Failure::new(Check::Storage, "a row is missing");
-        let lost = Failure::new(Check::DurableEntries, raft_node::Refusal::LogLost);
+        let wal = RunError::new(Check::Restart, "crc mismatch").at(UNREADABLE_WAL);
+        let row = RunError::new(Check::Storage, CORRUPT_ROW);
+        let other = RunError::new(Check::Storage, "a row is missing");
+        let lost = RunError::new(Check::DurableEntries, raft_node::Refusal::LogLost);
         let judge = |damage: Damage| [&wal, &row, &other, &lost].map(|it| damage.allowance_for(it));
 
         assert_eq!(judge(Damage::Wal), [Some(Allowance::CorruptWal), None, None, None]);

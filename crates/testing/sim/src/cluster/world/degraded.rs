@@ -11,7 +11,7 @@ use super::{
 use crate::{
     cluster::Tuning,
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const BACKLOG: Ailment = Ailment::Backlog(600_000);
@@ -75,12 +75,12 @@ const CASES: [Case; 16] = [
 ];
 
 /// Runs one seed. Consecutive seeds take the cases in turn.
-pub fn run(seed: u64) -> Result<Report, Failure> {
+pub fn run(seed: u64) -> Result<Report, RunError> {
     let case = CASES[seed as usize % CASES.len()];
     run_case(seed, case).map_err(|failure| failure.at(format!("{case:?}")))
 }
 
-fn run_case(seed: u64, case: Case) -> Result<Report, Failure> {
+fn run_case(seed: u64, case: Case) -> Result<Report, RunError> {
     let mut world = tuned_world(seed, |tuning| tune(tuning, case));
     world.ailments.redirects = true;
     world.ailments.replaces_leader = case != Case::Slow(Slow::WithoutFlag);
@@ -115,7 +115,7 @@ fn tune(tuning: &mut Tuning, case: Case) {
     }
 }
 
-fn require(check: Check, holds: bool, otherwise: &str) -> Result<(), Failure> {
+fn require(check: Check, holds: bool, otherwise: &str) -> Result<(), RunError> {
     ran(check);
     if holds { Ok(()) } else { fail(check, otherwise) }
 }
@@ -135,7 +135,7 @@ impl World {
         self.ailments.current = Some((ailment, Some(member)));
     }
 
-    fn cut_off(&mut self, cut: Cut, leader: u64, follower: u64) -> Result<(), Failure> {
+    fn cut_off(&mut self, cut: Cut, leader: u64, follower: u64) -> Result<(), RunError> {
         let victim = if cut == Cut::Leader { leader } else { follower };
         match cut {
             Cut::Follower | Cut::Leader => self.isolate(victim),
@@ -170,7 +170,7 @@ impl World {
     }
 
     /// Checks that clients which know only a member that is cut off do not use up their attempts.
-    fn check_sole_endpoint(&mut self, member: u64) -> Result<(), Failure> {
+    fn check_sole_endpoint(&mut self, member: u64) -> Result<(), RunError> {
         let first = self.ailments.refusers.keys().last().map_or(0, |operation| operation + 1);
         self.ailments.sole_endpoint = Some(member);
         self.pass(SECOND_US)?;
@@ -183,7 +183,7 @@ impl World {
     }
 
     /// Checks that the calls which begin now succeed, on whichever member they land.
-    fn check_service(&mut self, check: Check) -> Result<(), Failure> {
+    fn check_service(&mut self, check: Check) -> Result<(), RunError> {
         for client in 0..self.swarm.clients {
             if let Some(operation) = self.clients[client].pending {
                 self.client_gives_up(client, operation);
@@ -194,7 +194,7 @@ impl World {
         require(check, self.history.longest_wait_us(began_us).is_some(), "a request fails")
     }
 
-    fn disturb(&mut self, what: Harmless, leader: u64, follower: u64) -> Result<(), Failure> {
+    fn disturb(&mut self, what: Harmless, leader: u64, follower: u64) -> Result<(), RunError> {
         let term = self.live(leader).map(|live| live.term());
         let either = if self.rng.random() { leader } else { follower };
         match what {
@@ -220,7 +220,7 @@ impl World {
     }
 
     /// Makes a follower need a snapshot, which takes long.
-    fn outrun(&mut self, follower: u64) -> Result<(), Failure> {
+    fn outrun(&mut self, follower: u64) -> Result<(), RunError> {
         self.single_fault = Some(SingleFault { avoided: follower, slow: 0 });
         self.slot(follower).paused_until_us = self.now_us + 2 * SECOND_US;
         self.isolate(follower);
@@ -230,7 +230,7 @@ impl World {
         Ok(())
     }
 
-    fn slow_down(&mut self, slow: Slow, leader: u64) -> Result<(), Failure> {
+    fn slow_down(&mut self, slow: Slow, leader: u64) -> Result<(), RunError> {
         match slow {
             Slow::WithoutFlag | Slow::Etcd => {
                 self.afflict(leader, Ailment::MtuHole);
@@ -259,7 +259,7 @@ impl World {
         }
     }
 
-    fn await_successor(&mut self, leader: u64) -> Result<(), Failure> {
+    fn await_successor(&mut self, leader: u64) -> Result<(), RunError> {
         let deadline_us = self.now_us + 10 * SECOND_US;
         while self.leads(leader) && self.now_us < deadline_us {
             self.pass(SECOND_US / 4)?;
@@ -278,7 +278,7 @@ impl World {
     }
 
     /// Pauses three leaders for 400 of every 500 ms, with a calm minute between them.
-    fn relapse(&mut self) -> Result<(), Failure> {
+    fn relapse(&mut self) -> Result<(), RunError> {
         for round in 0..3 {
             self.pass(if round == 0 { 0 } else { 62 * SECOND_US })?;
             let Some(leader) = self.leader() else { return fail(Check::Liveness, "nobody leads") };
@@ -292,7 +292,7 @@ impl World {
     }
 
     /// Checks that members leave only a slow leader, and at doubling intervals.
-    fn check_replacements(&self, case: Case) -> Result<(), Failure> {
+    fn check_replacements(&self, case: Case) -> Result<(), RunError> {
         let may_replace =
             matches!(case, Case::Slow(it) if it != Slow::WithoutFlag && it != Slow::Etcd);
         for (member, times) in &self.ailments.replaced_us {

@@ -35,7 +35,7 @@ use super::server::{Server, Volume};
 use crate::{
     cluster::member::Identity,
     tally::{Strike, struck},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The number of actions after which a machine must have paused.
@@ -58,11 +58,11 @@ pub(super) trait Site {
         urls: &[String],
         route: Route,
         request: Request,
-    ) -> Result<Option<u64>, Failure>;
+    ) -> Result<Option<u64>, RunError>;
     /// Gives a running member an input, and lets it do all the work that follows.
-    fn feed(&mut self, at: usize, input: Input) -> Result<(), Failure>;
+    fn feed(&mut self, at: usize, input: Input) -> Result<(), RunError>;
     /// Checks a change that is about to take place.
-    fn observe(&mut self, at: usize, change: Change) -> Result<(), Failure>;
+    fn observe(&mut self, at: usize, change: Change) -> Result<(), RunError>;
     fn count(&mut self, event: &'static str);
     /// Draws whether an action that can fail does so.
     fn draw_failure(&mut self) -> bool;
@@ -157,7 +157,7 @@ pub(super) enum Change<'a> {
 }
 
 /// Continues an action of a server, and returns whether it has ended.
-type Action = Box<dyn FnMut(&mut dyn Site, usize) -> Result<bool, Failure>>;
+type Action = Box<dyn FnMut(&mut dyn Site, usize) -> Result<bool, RunError>>;
 
 /// The state machine of a process, and the actions that it waits for.
 pub(super) struct Program {
@@ -200,7 +200,7 @@ impl Program {
     }
 
     /// Ends the first action that can end now, and returns whether there was one.
-    fn step(&self, site: &mut dyn Site, at: usize) -> Result<bool, Failure> {
+    fn step(&self, site: &mut dyn Site, at: usize) -> Result<bool, RunError> {
         let mut actions = self.actions.borrow_mut();
         for index in 0..actions.len() {
             if actions[index](site, at)? {
@@ -213,7 +213,7 @@ impl Program {
 }
 
 /// Carries out the actions of a server that are due.
-pub(super) fn act(site: &mut dyn Site, at: usize) -> Result<(), Failure> {
+pub(super) fn act(site: &mut dyn Site, at: usize) -> Result<(), RunError> {
     let Some(mut program) = site.server_mut(at).process.program.take() else { return Ok(()) };
     for _ in 0..ACTIONS_MAX {
         let polled = program.machine.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -230,7 +230,7 @@ pub(super) fn act(site: &mut dyn Site, at: usize) -> Result<(), Failure> {
     fail(Check::Assertion, format!("server {at} never pauses"))
 }
 
-fn restart(site: &mut dyn Site, at: usize, stop: Stop) -> Result<(), Failure> {
+fn restart(site: &mut dyn Site, at: usize, stop: Stop) -> Result<(), RunError> {
     site.observe(at, Change::Stops(&stop))?;
 
     if matches!(stop, Stop::Leave(_) | Stop::Fenced { .. } | Stop::Outdated(_)) {
@@ -261,7 +261,7 @@ fn exit(
     site: &mut dyn Site,
     at: usize,
     reason: Option<ExitReason<ActionError>>,
-) -> Result<(), Failure> {
+) -> Result<(), RunError> {
     if reason.as_ref().is_some_and(errors::excuses) {
         site.observe(at, Change::Fails)?;
     } else {
@@ -325,7 +325,7 @@ impl Driver {
     /// Queues an action, which is repeated until it has a result, or until the machine drops it.
     async fn until<T: 'static>(
         &self,
-        mut action: impl FnMut(&mut dyn Site, usize) -> Result<Option<T>, Failure> + 'static,
+        mut action: impl FnMut(&mut dyn Site, usize) -> Result<Option<T>, RunError> + 'static,
     ) -> T {
         let result = Rc::new(RefCell::new(None));
         let slot = Rc::downgrade(&result);
@@ -343,7 +343,7 @@ impl Driver {
     async fn once<T: 'static>(
         &self,
         is_remote: bool,
-        action: impl FnOnce(&mut dyn Site, usize) -> Result<T, Failure> + 'static,
+        action: impl FnOnce(&mut dyn Site, usize) -> Result<T, RunError> + 'static,
     ) -> T {
         let mut action = Some(action);
         let mut due_ms = None;

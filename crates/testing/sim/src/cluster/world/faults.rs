@@ -9,7 +9,7 @@ use super::{Event, World, reconfiguration::removal};
 use crate::{
     cluster::{disk::EIO, member::Ended, swarm::FaultKind},
     tally::{Strike, struck},
-    verdict::Failure,
+    verdict::RunError,
 };
 
 impl World {
@@ -25,7 +25,7 @@ impl World {
         self.after(delay, Event::Fault(kind));
     }
 
-    pub(super) fn fault(&mut self, kind: FaultKind) -> Result<(), Failure> {
+    pub(super) fn fault(&mut self, kind: FaultKind) -> Result<(), RunError> {
         if !self.faulty {
             return Ok(());
         }
@@ -127,7 +127,7 @@ impl World {
 
     /// Heals or removes a corrupt member, and retries until that has succeeded. A new member is
     /// added later by the ordinary membership changes.
-    pub(super) fn replace(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn replace(&mut self, member: u64) -> Result<(), RunError> {
         if self.heal(member)? {
             return Ok(());
         }
@@ -145,7 +145,7 @@ impl World {
     /// Cuts a member's power or kills its process, and restarts it later. A kill is sometimes
     /// followed by a power loss, to check that the restarted member does not rely on unsynced
     /// writes.
-    pub(super) fn crash(&mut self, member: u64, mid_write: bool) -> Result<(), Failure> {
+    pub(super) fn crash(&mut self, member: u64, mid_write: bool) -> Result<(), RunError> {
         let killed = self.rng.random_bool(0.3);
         let off_us = self.end_life(member, mid_write, killed)?;
         if killed && self.faulty && self.rng.random_bool(0.3) {
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Cuts a member's power, for example soon after a kill or before a leader has saved its term.
-    pub(super) fn lose_power(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn lose_power(&mut self, member: u64) -> Result<(), RunError> {
         if !self.faulty {
             return Ok(());
         }
@@ -167,7 +167,7 @@ impl World {
     }
 
     /// Stops a member abruptly, and returns the delay until its restart.
-    fn end_life(&mut self, member: u64, mid_write: bool, killed: bool) -> Result<u64, Failure> {
+    fn end_life(&mut self, member: u64, mid_write: bool, killed: bool) -> Result<u64, RunError> {
         let seed = (!killed).then(|| self.rng.random());
         let longest = if self.rng.random_bool(0.3) { 100_000 } else { 4_000_000 };
         let off_us = self.rng.random_range(1_000..longest);
@@ -194,7 +194,7 @@ impl World {
 
     /// Begins a graceful stop, usually of the leader, which first transfers leadership and waits
     /// briefly.
-    fn stop(&mut self, victim: u64) -> Result<(), Failure> {
+    fn stop(&mut self, victim: u64) -> Result<(), RunError> {
         let leader = self.leader().filter(|_| self.rng.random_bool(0.7));
         let member = leader.unwrap_or(victim);
         let voters = self.voters();
@@ -211,7 +211,7 @@ impl World {
 
     /// Completes a graceful stop. The backend must keep every applied entry, even after a power
     /// loss.
-    pub(super) fn stop_gracefully(&mut self, member: u64, life: u64) -> Result<(), Failure> {
+    pub(super) fn stop_gracefully(&mut self, member: u64, life: u64) -> Result<(), RunError> {
         if !self.faulty || !self.lives(member, life) || self.slots[&member].is_corrupt {
             return Ok(());
         }

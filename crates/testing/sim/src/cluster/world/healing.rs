@@ -29,7 +29,7 @@ use crate::{
     allowance::Allowance,
     cluster::{CLUSTER, member::Identity},
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The pause between two steps.
@@ -43,7 +43,7 @@ const FAILURE_CHANCE: f64 = 0.03;
 impl World {
     /// Takes the next step for a corrupt member. Returns false once it has been removed, and where
     /// an operator has to remove it.
-    pub(super) fn heal(&mut self, member: u64) -> Result<bool, Failure> {
+    pub(super) fn heal(&mut self, member: u64) -> Result<bool, RunError> {
         // This is derived from another parameter, so that it does not change the random draws of a
         // seed.
         if self.swarm.duration_ms.is_multiple_of(3) {
@@ -97,7 +97,7 @@ impl World {
         !self.faulty && is_refused && has_learner
     }
 
-    fn check_healing(&self, member: u64, voters: &[u64]) -> Result<(), Failure> {
+    fn check_healing(&self, member: u64, voters: &[u64]) -> Result<(), RunError> {
         tally::ran(Check::Healing);
         let running = voters.iter().filter(|id| self.live(**id).is_some()).count();
         if voters.contains(&member) && running <= voters.len() / 2 {
@@ -136,7 +136,7 @@ impl Site for World {
         _: &[String],
         route: Route,
         request: Request,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<u64>, RunError> {
         let Some(leader) = self.leader() else { return Ok(None) };
         let live = self.live(leader).expect("it leads");
         let members = live.shared().membership().clone();
@@ -180,11 +180,11 @@ impl Site for World {
         self.slots.keys().any(|id| self.is_removed(*id, member))
     }
 
-    fn feed(&mut self, _: usize, _: Input) -> Result<(), Failure> {
+    fn feed(&mut self, _: usize, _: Input) -> Result<(), RunError> {
         unreachable!("a corrupt member does not run Raft")
     }
 
-    fn observe(&mut self, _: usize, change: Change) -> Result<(), Failure> {
+    fn observe(&mut self, _: usize, change: Change) -> Result<(), RunError> {
         if let Change::Joins(new) = change
             && !self.slots.contains_key(&new.member)
         {

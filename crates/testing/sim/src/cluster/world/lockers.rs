@@ -20,11 +20,11 @@ use crate::{
         client::{COUNT, Claim, LOCK, Locker, Step},
         history::{Call, Caller, Reply},
     },
-    verdict::Failure,
+    verdict::RunError,
 };
 
 impl World {
-    pub(super) fn locker_acts(&mut self, client: usize, member: u64) -> Result<(), Failure> {
+    pub(super) fn locker_acts(&mut self, client: usize, member: u64) -> Result<(), RunError> {
         let Some(locker) = &mut self.clients[client].locker else { return Ok(()) };
         if let Step::Grant = locker.step {
             self.next_lease += 1;
@@ -93,7 +93,7 @@ impl World {
         client: usize,
         member: u64,
         range: RangeRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let operation = self.begin(client, Call::Read(range), Caller::default());
         self.await_round(member, Waiter::Read(operation))
     }

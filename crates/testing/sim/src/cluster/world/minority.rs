@@ -17,7 +17,7 @@ use super::{
 use crate::{
     cluster::history::Call,
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const KEY: &[u8] = b"a";
@@ -26,7 +26,7 @@ const CHANGE_US: u64 = 50_000;
 /// Enough time for most elections.
 const ELECTION_US: u64 = 5 * SECOND_US / 2;
 
-pub(super) fn run(seed: u64) -> Result<(), Failure> {
+pub(super) fn run(seed: u64) -> Result<(), RunError> {
     let mut world = healthy_world(seed);
     world.is_mixed = world.rng.random_bool(0.3);
     let leader = world.elect_first_leader()?;
@@ -93,7 +93,7 @@ pub(super) fn run(seed: u64) -> Result<(), Failure> {
 }
 
 impl World {
-    fn await_leader_among(&mut self, quorum: &[u64]) -> Result<(), Failure> {
+    fn await_leader_among(&mut self, quorum: &[u64]) -> Result<(), RunError> {
         ran(Check::Liveness);
         let deadline_us = self.now_us + 30 * SECOND_US;
         while !quorum.iter().any(|id| self.leads(*id)) {
@@ -108,13 +108,13 @@ impl World {
         Ok(())
     }
 
-    fn put_at(&mut self, member: u64) -> Result<(), Failure> {
+    fn put_at(&mut self, member: u64) -> Result<(), RunError> {
         let put = Some(PutRequest { key: KEY.into(), ..PutRequest::default() });
         let request = InternalRaftRequest { put, ..InternalRaftRequest::default() };
         self.begin_change(0, member, request, self.clients[0].caller.clone()).map(drop)
     }
 
-    fn get_at(&mut self, client: usize, member: u64) -> Result<(), Failure> {
+    fn get_at(&mut self, client: usize, member: u64) -> Result<(), RunError> {
         let request = RangeRequest { key: KEY.into(), ..RangeRequest::default() };
         let operation =
             self.begin(client, Call::Read(request), self.clients[client].caller.clone());

@@ -11,7 +11,7 @@ use super::{Event, World};
 use crate::{
     cluster::member::Packet,
     tally::{Strike, ran, struck},
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
 impl World {
@@ -106,7 +106,7 @@ impl World {
         self.rng.random_range(least..most)
     }
 
-    pub(super) fn deliver(&mut self, mut packet: Packet) -> Result<(), Failure> {
+    pub(super) fn deliver(&mut self, mut packet: Packet) -> Result<(), RunError> {
         let from = packet.message.from;
         let to = packet.message.to;
         if self.cut.contains(&(from, to)) || self.is_removed(to, from) {

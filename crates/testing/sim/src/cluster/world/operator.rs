@@ -10,13 +10,13 @@ use raft_node::Input;
 use rand::RngExt;
 
 use super::{Event, World};
-use crate::{cluster::member::Live, requests, verdict::Failure};
+use crate::{cluster::member::Live, requests, verdict::RunError};
 
 /// The interval between the operator's turns.
 const TURN_US: u64 = 200_000;
 
 impl World {
-    pub(super) fn operator_acts(&mut self) -> Result<(), Failure> {
+    pub(super) fn operator_acts(&mut self) -> Result<(), RunError> {
         if self.quiet {
             return Ok(());
         }
@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Raises the alarm for a member that has applied a write beyond its quota.
-    pub(super) fn raise_no_space(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn raise_no_space(&mut self, member: u64) -> Result<(), RunError> {
         self.count("writes beyond the quota");
         self.propose_as_root(member, alarm(AlarmAction::Activate, member))
     }
@@ -61,7 +61,7 @@ impl World {
         &mut self,
         member: u64,
         request: InternalRaftRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let id = self.id();
         let Some(live) = self.live(member) else { return Ok(()) };
         let request = InternalRaftRequest { header: Some(live.root_header(id)), ..request };

@@ -9,11 +9,11 @@ use crate::{
     allowance::Allowance,
     cluster::{history, member::Output},
     tally::{excuse, ran},
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
 impl World {
-    pub(super) fn handle_output(&mut self, member: u64, output: Output) -> Result<(), Failure> {
+    pub(super) fn handle_output(&mut self, member: u64, output: Output) -> Result<(), RunError> {
         match output {
             Output::Send(packets) => {
                 for packet in packets {

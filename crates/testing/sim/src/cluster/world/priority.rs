@@ -8,7 +8,7 @@ use crate::{
     allowance::Allowance,
     cluster::clocks::Wait,
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// A leader watches its transferee for this long. After a longer jump of its clock, it starts over.
@@ -44,7 +44,7 @@ impl World {
     }
 
     /// Checks a leader's decision to transfer leadership.
-    pub(super) fn check_yield(&mut self, from: u64, to: u64) -> Result<(), Failure> {
+    pub(super) fn check_yield(&mut self, from: u64, to: u64) -> Result<(), RunError> {
         self.count("leaders yield to a higher priority");
         let now_us = self.now_us;
         let last_us = self.priorities.as_mut().and_then(|it| it.yielded_us.insert(from, now_us));

@@ -40,7 +40,7 @@ use crate::{
         Tuning,
         member::{Live, Output, Packet},
     },
-    verdict::Failure,
+    verdict::RunError,
 };
 
 const HOSTS: usize = 6;
@@ -121,10 +121,10 @@ struct Fleet {
 }
 
 /// Runs one procedure. The same seed always has the same result.
-pub fn run(seed: u64) -> Result<Report, Failure> {
+pub fn run(seed: u64) -> Result<Report, RunError> {
     let mut fleet = Fleet::draw(StdRng::seed_from_u64(seed ^ 0xc10e_c10e));
     let outcome = if seed % 4 == 3 { fleet.run_founder_script() } else { fleet.run_script() };
-    outcome.map_err(|it| Failure::new(it.check, format!("{}\n{}", it.what, fleet.describe())))?;
+    outcome.map_err(|it| RunError::new(it.check, format!("{}\n{}", it.what, fleet.describe())))?;
 
     let digest = crc32c::crc32c(fleet.describe().as_bytes()).into();
     Ok(Report { simulated_us: fleet.now_ms() * 1000, digest, ..fleet.report })
@@ -167,7 +167,7 @@ impl Fleet {
         }
     }
 
-    fn step(&mut self) -> Result<(), Failure> {
+    fn step(&mut self) -> Result<(), RunError> {
         self.round += 1;
         for at in 0..HOSTS {
             self.supervise(at);
@@ -212,7 +212,7 @@ impl Fleet {
     }
 
     /// Writes a key that names the host's history.
-    fn write(&mut self, at: usize) -> Result<(), Failure> {
+    fn write(&mut self, at: usize) -> Result<(), RunError> {
         let ticket = self.id();
         self.hosts[at].ticket = ticket;
         let key = vec![self.hosts[at].history as u8].into();
@@ -228,8 +228,8 @@ impl Fleet {
     fn drive(
         &mut self,
         at: usize,
-        action: impl FnOnce(&mut Live, u64) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        action: impl FnOnce(&mut Live, u64) -> Result<(), RunError>,
+    ) -> Result<(), RunError> {
         let now_ms = self.now_ms();
         let Some(live) = &mut self.hosts[at].server.process.live else { return Ok(()) };
         action(live, now_ms)?;

@@ -18,7 +18,7 @@ use crate::{
         boot::ELECTION_MS,
         history::{Call, Caller, Renewal, Reply},
     },
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
 /// The server's limits, except that its timeout also includes election timeouts.
@@ -63,7 +63,7 @@ impl Default for Readers {
 
 impl World {
     /// Queues an operation for the next ReadIndex round.
-    pub(super) fn await_round(&mut self, member: u64, waiter: Waiter) -> Result<(), Failure> {
+    pub(super) fn await_round(&mut self, member: u64, waiter: Waiter) -> Result<(), RunError> {
         let live = self.slot(member).live.as_ref();
         let alone = live.is_some_and(|live| live.workers.env.serves_reads);
         if alone {
@@ -76,7 +76,7 @@ impl World {
     }
 
     /// Advances a member's ReadIndex rounds until they have to wait.
-    pub(super) fn run_rounds(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn run_rounds(&mut self, member: u64) -> Result<(), RunError> {
         loop {
             let now_ms = self.now_us / 1000;
             let slot = self.slot(member);
@@ -111,7 +111,7 @@ impl World {
         &mut self,
         member: u64,
         notify: impl FnOnce(&mut Reads<Waiter>),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         notify(&mut self.slot(member).readers.reads);
         self.run_rounds(member)
     }
@@ -121,7 +121,7 @@ impl World {
         member: u64,
         reader: Waiter,
         served: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let Some(live) = self.live(member) else { return Ok(()) };
         let (operation, led, asked_ms, renewal, renewed) = match reader {
             Waiter::Read(operation) if served => return self.serve_read(member, operation),
@@ -159,7 +159,7 @@ impl World {
     }
 
     /// Renews a lease at a member that considers itself the leader.
-    pub(super) fn renew(&mut self, member: u64, operation: usize) -> Result<(), Failure> {
+    pub(super) fn renew(&mut self, member: u64, operation: usize) -> Result<(), RunError> {
         let at_us = self.now_us;
         let now_ms = self.clock(member);
         let Call::Renewal(lease) = *self.history.call(operation) else { return Ok(()) };
@@ -204,7 +204,7 @@ impl World {
     }
 
     /// Begins a round that no renewal waits for, if the member still leads.
-    pub(super) fn extend_trust(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn extend_trust(&mut self, member: u64) -> Result<(), RunError> {
         let Some(live) = self.live(member).filter(|live| live.leads()) else {
             self.slots[&member].readers.renewals.stop_extending();
             return Ok(());
@@ -223,7 +223,7 @@ impl World {
     }
 
     /// Serves a read from the member's current state.
-    pub(super) fn serve_read(&mut self, member: u64, operation: usize) -> Result<(), Failure> {
+    pub(super) fn serve_read(&mut self, member: u64, operation: usize) -> Result<(), RunError> {
         let (Call::Read(request) | Call::LocalRead(request)) = self.history.call(operation) else {
             return Ok(());
         };
@@ -246,7 +246,7 @@ impl World {
                 Err(mvcc::ReadError::Future) => Err(text(api::error::Error::FutureRev)),
                 Err(mvcc::ReadError::Storage(error)) => {
                     self.end(operation, Reply::Refused);
-                    return self.found_corruption(member, Failure::new(Check::Storage, error));
+                    return self.found_corruption(member, RunError::new(Check::Storage, error));
                 }
             },
         };

@@ -18,7 +18,7 @@ use rand::{RngExt, seq::IndexedRandom};
 use super::{Event, World, member_of};
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ pub(super) fn removal(node_id: u64) -> ConfChange {
 
 impl World {
     /// Requests one change, or several at the same moment.
-    pub(super) fn change_members(&mut self) -> Result<(), Failure> {
+    pub(super) fn change_members(&mut self) -> Result<(), RunError> {
         let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
         let members = self.members();
         let voters = self.voters();
@@ -85,7 +85,7 @@ impl World {
         &mut self,
         member: u64,
         request: Request,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RunError> {
         let Some(live) = self.live(member) else { return Ok(false) };
         let members = live.shared().membership().clone();
         let connected_for =
@@ -117,7 +117,7 @@ impl World {
         &mut self,
         member: u64,
         change: ConfChange,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let Some(live) = self.live(member) else { return Ok(()) };
         let checked_at = live.applied();
         let change = ConfChange { id: self.id(), ..change };
@@ -133,7 +133,7 @@ impl World {
 
     /// Has every member propose an update that changes nothing. A leader that did not queue them
     /// would append empty entries in the middle of its term.
-    pub(super) fn update_at_once(&mut self, leader: u64) -> Result<(), Failure> {
+    pub(super) fn update_at_once(&mut self, leader: u64) -> Result<(), RunError> {
         self.count("changes of members at once");
         let update = ConfChange {
             id: 0,
@@ -161,9 +161,9 @@ impl World {
 
     /// Checks that a change takes effect in the membership for which it was checked. The member may
     /// have acknowledged it now, so it sometimes loses power at once.
-    pub(super) fn change_applied(&mut self, member: u64, entry: &Entry) -> Result<(), Failure> {
+    pub(super) fn change_applied(&mut self, member: u64, entry: &Entry) -> Result<(), RunError> {
         let id = ConfChange::decode(entry.data.clone())
-            .map_err(|error| Failure::new(Check::LogsMatch, error))?
+            .map_err(|error| RunError::new(Check::LogsMatch, error))?
             .id;
         let index = entry.index;
         let operator = &mut self.operator;
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// Checks that a member that has just started still knows that its last change is committed.
-    pub(super) fn check_change_is_kept(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn check_change_is_kept(&mut self, member: u64) -> Result<(), RunError> {
         let slot = &self.slots[&member];
         let Some(live) = &slot.live else { return Ok(()) };
         let committed = live.consensus.node().positions().committed.0;

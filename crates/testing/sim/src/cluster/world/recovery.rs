@@ -43,7 +43,7 @@ use crate::{
     },
     model::Model,
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// One seed in this many has recoveries.
@@ -51,13 +51,13 @@ const SEEDS: u64 = 3;
 /// A single member must commit an entry within this many ticks.
 const TICKS_MAX: u64 = 100;
 
-pub(super) fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::new(Check::Recovery, format!("a recovery failed: {error}"))
+pub(super) fn failed(error: impl std::fmt::Display) -> RunError {
+    RunError::new(Check::Recovery, format!("a recovery failed: {error}"))
 }
 
 impl World {
     /// Runs two recoveries. They use a separate random generator, and do not affect the main run.
-    pub(super) fn try_recoveries(&mut self, seed: u64) -> Result<(), Failure> {
+    pub(super) fn try_recoveries(&mut self, seed: u64) -> Result<(), RunError> {
         if !seed.is_multiple_of(SEEDS) {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl World {
         &mut self,
         left: &[(MemberReport, Disk)],
         seed: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let mut rng = StdRng::seed_from_u64(seed ^ 0xf11b_f11b);
         let intact = left.iter().filter(|(one, _)| one.fault.is_none() && one.own().is_some());
         let Some((_, disk)) = intact.choose(&mut rng).filter(|_| self.swarm.tuning.lmdb) else {
@@ -113,7 +113,7 @@ impl World {
     }
 
     /// Executes a plan, and returns the report of the new member after it has led and lost power.
-    fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<MemberReport, Failure> {
+    fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<MemberReport, RunError> {
         let salvaged = plan.salvages.then(|| drop_corrupt_rows(old)).transpose()?;
         let (old, dropped) = match &salvaged {
             Some((copy, dropped)) => (copy, dropped),
@@ -134,7 +134,7 @@ impl World {
         read_report(&live.crash(Some(seed)))
     }
 
-    fn check_new_cluster(&mut self, plan: &Plan, new: &MemberReport) -> Result<(), Failure> {
+    fn check_new_cluster(&mut self, plan: &Plan, new: &MemberReport) -> Result<(), RunError> {
         tally::ran(Check::Recovery);
         if !new.supersedes(CLUSTER) || new.members.len() != 1 || new.fault.is_some() {
             return Err(failed(format!("it has made {new:?}")));
@@ -158,7 +158,7 @@ impl World {
         log: &Log,
         dropped: &Dropped,
         store: MemBackend,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let entries = entries_of(log)?;
         let kept: Vec<&Entry> =
             self.history.entries().take(log.first.0 as usize).chain(&entries).collect();
@@ -178,11 +178,11 @@ impl World {
         dropped.revisions.iter().for_each(|revision| model.keys.lose(*revision));
         apply_requests(&mut model, tail)?;
         same_keys(&model, model.keys.revision, store)
-            .map_err(|what| Failure::new(Check::RecoveryLoss, what))
+            .map_err(|what| RunError::new(Check::RecoveryLoss, what))
     }
 }
 
-fn apply_requests(model: &mut Model, entries: &[&Entry]) -> Result<(), Failure> {
+fn apply_requests(model: &mut Model, entries: &[&Entry]) -> Result<(), RunError> {
     let is_request = |e: &&&Entry| e.r#type == EntryType::EntryNormal as i32 && !e.data.is_empty();
     for entry in entries.iter().filter(is_request) {
         let request = InternalRaftRequest::decode(entry.data.clone()).map_err(failed)?;
@@ -200,7 +200,7 @@ struct Dropped {
 }
 
 /// Returns a copy of a disk without its corrupt rows, as `--drop-corrupt-rows` makes one.
-fn drop_corrupt_rows(old: &Disk) -> Result<(Disk, Dropped), Failure> {
+fn drop_corrupt_rows(old: &Disk) -> Result<(Disk, Dropped), RunError> {
     let copy = old.with_copy_of_backend();
     let backend = copy.store.open()?;
     let mut flipped = copy.suspect_rows.clone();
@@ -224,7 +224,7 @@ fn drop_corrupt_rows(old: &Disk) -> Result<(Disk, Dropped), Failure> {
 }
 
 /// Returns the entries after the newest snapshot.
-pub(super) fn entries_of(log: &Log) -> Result<Vec<Entry>, Failure> {
+pub(super) fn entries_of(log: &Log) -> Result<Vec<Entry>, RunError> {
     log.entries(log.first).collect::<Result<_, _>>().map_err(failed)
 }
 
@@ -233,7 +233,7 @@ pub(super) fn refound_copy<'a>(
     order: &Order,
     old: &'a Disk,
     tuning: &Tuning,
-) -> Result<(Log<'a>, Disk), Failure> {
+) -> Result<(Log<'a>, Disk), RunError> {
     let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
     let snapshot = snapshot_with_v2(&*view(&*old.store.open()?)).map_err(failed)?;
     let copy = MemBackend::new();
@@ -250,7 +250,7 @@ pub(super) fn refound_copy<'a>(
 }
 
 /// Returns a member's report and disk after a power loss, if the disk has a valid data directory.
-fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, Failure> {
+fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, RunError> {
     let running = slot.live.as_ref().map(|live| &live.workers.env.disk);
     let Some(mut disk) = slot.disk.as_ref().or(running).map(|disk| disk.fork(seed)) else {
         return Ok(None);
@@ -273,13 +273,13 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, Failu
     }
 }
 
-pub(super) fn read_report(disk: &Disk) -> Result<MemberReport, Failure> {
+pub(super) fn read_report(disk: &Disk) -> Result<MemberReport, RunError> {
     let (mut report, log) = MemberReport::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
     report.read_backend(disk.store.open()?, log.as_ref()).map_err(failed)?;
     Ok(report)
 }
 
-fn commit_an_entry(live: &mut Live) -> Result<(), Failure> {
+fn commit_an_entry(live: &mut Live) -> Result<(), RunError> {
     let before = live.applied();
     for now_ms in (0..TICKS_MAX).map(|tick| tick * 100) {
         live.handle(Input::Tick, now_ms)?;

@@ -41,7 +41,7 @@ use crate::{
         member::{view, wal_dir},
     },
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// Once faults have stopped, the backup is complete within this time. It allows for a request that
@@ -50,15 +50,15 @@ const CATCH_UP_US: u64 = 60_000_000;
 /// The number of times and of revisions that are restored.
 const TRIES: usize = 4;
 
-fn failed(what: impl std::fmt::Display) -> Failure {
-    Failure::new(Check::Restore, what)
+fn failed(what: impl std::fmt::Display) -> RunError {
+    RunError::new(Check::Restore, what)
 }
 
 type Restored = (Progress, MemBackend);
 
 impl World {
     /// Reports to a member's shipper that entries are being appended.
-    pub(super) fn record_append(&mut self, member: u64, entries: &[Entry]) -> Result<(), Failure> {
+    pub(super) fn record_append(&mut self, member: u64, entries: &[Entry]) -> Result<(), RunError> {
         if self.backup.is_none() {
             return Ok(());
         }
@@ -68,7 +68,7 @@ impl World {
     }
 
     /// Reports to a leader's shipper that the cluster is idle, if a quorum would confirm that.
-    pub(super) fn confirm_idle(&mut self, member: u64, state: &LogState) -> Result<(), Failure> {
+    pub(super) fn confirm_idle(&mut self, member: u64, state: &LogState) -> Result<(), RunError> {
         if !state.leads || self.leader() != Some(member) || self.history.committed() != state.last.0
         {
             return Ok(());
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Runs until the backup has every committed entry.
-    pub(super) fn catch_up(&mut self) -> Result<(), Failure> {
+    pub(super) fn catch_up(&mut self) -> Result<(), RunError> {
         let deadline = self.now_us + CATCH_UP_US;
         while self.backup.is_some() {
             let status = self.backup_status();
@@ -110,7 +110,7 @@ impl World {
         &mut self,
         model: &Model,
         positions: &BTreeMap<usize, u64>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         self.check_wals_are_kept()?;
         let timeline = self.backup_status().and_then(|status| status.timeline);
         let Some(mut backup) = self.backup.take() else { return Ok(()) };
@@ -171,7 +171,7 @@ impl World {
 
     /// A careless operator puts each member's WAL back where a restore was interrupted, and repeats
     /// the command.
-    fn check_wals_are_kept(&self) -> Result<(), Failure> {
+    fn check_wals_are_kept(&self) -> Result<(), RunError> {
         for (id, slot) in self.slots.iter().filter(|(_, slot)| !slot.is_corrupt) {
             let Some(env) = slot.live.as_ref().map(|live| &live.workers.env) else { continue };
             let (last, _) = env.durable;
@@ -197,7 +197,7 @@ impl World {
         catalog: &Catalog,
         selection: Selection,
         timeline: Timeline,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let restored = match backup.restore(catalog, &selection)? {
             // `check_backup_health` has accounted for every other head.
             Err(PlanError::Ambiguous { .. }) if catalog.heads().len() > 1 => {
@@ -231,7 +231,7 @@ impl World {
         positions: &BTreeMap<usize, u64>,
         at_ms: u64,
         progress: &Progress,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let (least, _) = self.history.moment(positions, at_ms.saturating_sub(TOLERANCE_MS) * 1000);
         let (_, most) = self.history.moment(positions, (at_ms + TOLERANCE_MS) * 1000);
         if progress.index.0 < least {
@@ -258,7 +258,7 @@ impl World {
         catalog: &Catalog,
         selection: &Selection,
         error: &PlanError,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         self.count("restores that are refused");
         let end = RaftIndex(self.history.committed());
         let Some(allowance) = backup.explain_refusal(catalog, error, end, self.now_us) else {
@@ -286,7 +286,7 @@ impl Backup {
     }
 
     /// Checks that a span of the listing can be restored by the times that it shows.
-    fn check_listed(&mut self, catalog: &Catalog, now_ms: u64) -> Result<(), Failure> {
+    fn check_listed(&mut self, catalog: &Catalog, now_ms: u64) -> Result<(), RunError> {
         let spans = catalog.spans();
         let span = &spans[self.rng.random_range(0..spans.len())];
         for point in [span.first(), span.plan.end_point()] {
@@ -303,7 +303,7 @@ impl Backup {
         &self,
         catalog: &Catalog,
         selection: &Selection,
-    ) -> Result<Result<Restored, PlanError>, Failure> {
+    ) -> Result<Result<Restored, PlanError>, RunError> {
         ran(Check::Restore);
         let plan = match catalog.select(selection) {
             Ok(plan) => plan,

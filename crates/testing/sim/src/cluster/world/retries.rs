@@ -12,7 +12,7 @@ use crate::{
         client::Attempt,
         history::{Call, Reply},
     },
-    verdict::Failure,
+    verdict::RunError,
 };
 
 /// The library's pause between two attempts.
@@ -43,7 +43,7 @@ impl World {
         Some((client, self.clients[client].pending?))
     }
 
-    pub(super) fn retry(&mut self, client: usize, operation: usize) -> Result<(), Failure> {
+    pub(super) fn retry(&mut self, client: usize, operation: usize) -> Result<(), RunError> {
         if self.clients[client].pending != Some(operation) || self.quiet {
             return Ok(());
         }

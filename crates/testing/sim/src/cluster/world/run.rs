@@ -18,7 +18,7 @@ use crate::{
         tuning::Steps,
     },
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The cluster must recover within this time after the faults stop.
@@ -33,7 +33,7 @@ const FLUSHES_MAX: usize = 10_000;
 const PROBES: usize = 3;
 
 /// Runs one seed. The same seed always has the same result.
-pub fn run(seed: u64) -> Result<Report, Failure> {
+pub fn run(seed: u64) -> Result<Report, RunError> {
     let mut rng = StdRng::seed_from_u64(seed);
     let swarm = Swarm::draw(&mut rng);
     let mut world = World::new(rng, swarm.clone());
@@ -67,7 +67,7 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
 
 impl World {
     /// Ends the faults, and checks that the cluster recovers and that its history is valid.
-    pub(super) fn finish(mut self) -> Result<Report, Failure> {
+    pub(super) fn finish(mut self) -> Result<Report, RunError> {
         if let Err(failure) = self.recover() {
             if matches!(failure.check, Check::Liveness | Check::EventualExpiry) {
                 // A safety failure is more serious, and may be the cause.
@@ -191,7 +191,7 @@ impl World {
     }
 
     /// Runs the phase with faults.
-    fn run_with_faults(&mut self) -> Result<(), Failure> {
+    fn run_with_faults(&mut self) -> Result<(), RunError> {
         let end = self.swarm.duration_ms * 1000;
         while self.now_us < end {
             self.step()?;
@@ -201,7 +201,7 @@ impl World {
     }
 
     /// Stops the faults, and checks that the cluster makes progress again.
-    fn recover(&mut self) -> Result<(), Failure> {
+    fn recover(&mut self) -> Result<(), RunError> {
         self.faulty = false;
         self.cut.clear();
         let ids: Vec<u64> = self.slots.keys().copied().collect();
@@ -236,7 +236,7 @@ impl World {
     }
 
     /// Stops the clients, and waits until all leases have expired and the members have converged.
-    fn drain(&mut self) -> Result<(), Failure> {
+    fn drain(&mut self) -> Result<(), RunError> {
         self.quiet = true;
         ran(Check::Liveness);
         (0..self.leases()).for_each(|_| ran(Check::EventualExpiry));
@@ -285,7 +285,7 @@ impl World {
                 .all(|id| self.live(*id).is_some_and(|live| live.applied().0 == committed))
     }
 
-    fn check_hashes(&mut self) -> Result<(), Failure> {
+    fn check_hashes(&mut self) -> Result<(), RunError> {
         let mut hashes = BTreeMap::new();
         for id in self.members() {
             let now_ms = self.clock(id);

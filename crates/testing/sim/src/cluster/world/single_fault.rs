@@ -9,7 +9,7 @@ use super::{Event, World, reconfiguration::Request};
 use crate::{
     cluster::{Swarm, boot::ELECTION_MS, tuning::Tuning},
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 pub(super) const SECOND_US: u64 = 1_000_000;
@@ -40,7 +40,7 @@ pub(super) struct SingleFault {
     pub(super) slow: u64,
 }
 
-pub(in crate::cluster) fn run(seed: u64) -> Result<(), Failure> {
+pub(in crate::cluster) fn run(seed: u64) -> Result<(), RunError> {
     use Fault::*;
     let mut world = healthy_world(seed);
     world.ailments.replaces_leader = true;
@@ -120,7 +120,7 @@ pub(super) fn tuned_world(seed: u64, tune: impl FnOnce(&mut Tuning)) -> World {
 }
 
 impl World {
-    pub(super) fn elect_first_leader(&mut self) -> Result<u64, Failure> {
+    pub(super) fn elect_first_leader(&mut self) -> Result<u64, RunError> {
         while self.leader().is_none() {
             if self.now_us > 60 * SECOND_US {
                 return fail(Check::Liveness, "a new cluster elects no leader");
@@ -129,11 +129,11 @@ impl World {
         }
         self.pass(SECOND_US / 4)?;
         let deposed =
-            || Failure::new(Check::StableLeader, "the first leader is deposed without a fault");
+            || RunError::new(Check::StableLeader, "the first leader is deposed without a fault");
         self.leader().ok_or_else(deposed)
     }
 
-    pub(super) fn pass(&mut self, duration_us: u64) -> Result<(), Failure> {
+    pub(super) fn pass(&mut self, duration_us: u64) -> Result<(), RunError> {
         let end_us = self.now_us + duration_us;
         while self.now_us < end_us {
             self.step()?;
@@ -141,7 +141,7 @@ impl World {
         Ok(())
     }
 
-    fn inject(&mut self, fault: Fault, victim: u64, pair: (u64, u64)) -> Result<(), Failure> {
+    fn inject(&mut self, fault: Fault, victim: u64, pair: (u64, u64)) -> Result<(), RunError> {
         let (leader, follower) = pair;
         match fault {
             Fault::Kill | Fault::Stop => {

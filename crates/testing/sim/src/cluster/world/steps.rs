@@ -12,7 +12,7 @@ use crate::{
         member::{Live, Output},
     },
     tally::{Strike, ran, struck},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The interval between Raft ticks.
@@ -28,7 +28,7 @@ const STALL_US_MAX: u64 = 400_000;
 const SLOW_CHORE_US_MAX: u64 = 12_000_000;
 
 impl World {
-    pub(super) fn step(&mut self) -> Result<(), Failure> {
+    pub(super) fn step(&mut self) -> Result<(), RunError> {
         let Some(((at, sequence), event)) = self.events.pop_first() else {
             return fail(Check::Liveness, "nothing is due any more");
         };
@@ -76,7 +76,7 @@ impl World {
         Ok(())
     }
 
-    fn run_task(&mut self, member: u64, task: Task) -> Result<(), Failure> {
+    fn run_task(&mut self, member: u64, task: Task) -> Result<(), RunError> {
         let now_ms = self.clock(member);
         match task {
             Task::Tick => {
@@ -145,7 +145,7 @@ impl World {
         self.slots.get(&member).is_some_and(|slot| slot.live.is_some() && slot.life == life)
     }
 
-    pub(super) fn start(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn start(&mut self, member: u64) -> Result<(), RunError> {
         let seed = self.rng.random();
         let pace =
             self.rng.random_range(if self.single_fault.is_some() { 1000..1010 } else { 900..1100 });
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// Checks that a member that has just started cannot vote a second time in a term.
-    fn check_vote_is_kept(&self, member: u64) -> Result<(), Failure> {
+    fn check_vote_is_kept(&self, member: u64) -> Result<(), RunError> {
         let Slot { live: Some(live), granted: (term, candidate), .. } = &self.slots[&member] else {
             return Ok(());
         };
@@ -208,13 +208,17 @@ impl World {
     }
 
     /// Passes an input to a member, if it is running.
-    pub(super) fn feed(&mut self, member: u64, input: Input) -> Result<(), Failure> {
+    pub(super) fn feed(&mut self, member: u64, input: Input) -> Result<(), RunError> {
         let now_ms = self.clock(member);
         self.attempt(member, |live| live.handle(input, now_ms))
     }
 
     /// Calls `act` on a running member, and handles its output.
-    pub(super) fn with(&mut self, member: u64, act: impl FnOnce(&mut Live)) -> Result<(), Failure> {
+    pub(super) fn with(
+        &mut self,
+        member: u64,
+        act: impl FnOnce(&mut Live),
+    ) -> Result<(), RunError> {
         self.attempt(member, |live| {
             act(live);
             Ok(())
@@ -225,8 +229,8 @@ impl World {
     pub(super) fn attempt(
         &mut self,
         member: u64,
-        act: impl FnOnce(&mut Live) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        act: impl FnOnce(&mut Live) -> Result<(), RunError>,
+    ) -> Result<(), RunError> {
         let Some(live) = &mut self.slot(member).live else { return Ok(()) };
         let outcome = act(live);
 
@@ -258,13 +262,13 @@ impl World {
         &mut self,
         member: u64,
         outputs: Vec<Output>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let mut visible = outputs.into_iter().filter(Output::is_visible);
         visible.try_for_each(|output| self.handle_output(member, output))
     }
 
     /// Occasionally compares the hash of a member's backend with those of others at the same index.
-    pub(super) fn compare_hashes(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn compare_hashes(&mut self, member: u64) -> Result<(), RunError> {
         let is_sampled = self.rng.random_bool(0.1);
         let slot = &self.slots[&member];
         let Some(live) = slot.live.as_ref().filter(|live| is_sampled && live.is_settled()) else {
@@ -367,7 +371,7 @@ impl World {
         self.schedule(delay_us, member, Task::Chore);
     }
 
-    fn write(&mut self, member: u64) -> Result<(), Failure> {
+    fn write(&mut self, member: u64) -> Result<(), RunError> {
         let now_ms = self.clock(member);
         self.slot(member).writing = false;
         let overtakes = self.live(member).is_some_and(Live::overtakes_chore);

@@ -9,7 +9,7 @@ use raft_node::Input;
 use rand::RngExt;
 
 use super::{Event, World};
-use crate::verdict::Failure;
+use crate::verdict::RunError;
 
 /// The last request that a member got from a follower, and then the acknowledgements for it.
 #[derive(Default)]
@@ -46,14 +46,14 @@ impl World {
         }
     }
 
-    pub(super) fn read_late(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn read_late(&mut self, member: u64) -> Result<(), RunError> {
         self.read_at_once(member)?;
         // The read may wait for an earlier round.
         self.deliver_stragglers(member)
     }
 
     /// Delivers the stragglers of a member, if it is deposed.
-    pub(super) fn deliver_stragglers(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn deliver_stragglers(&mut self, member: u64) -> Result<(), RunError> {
         if !self.faulty || !self.is_deposed(member) {
             return Ok(());
         }

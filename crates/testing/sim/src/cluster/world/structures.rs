@@ -11,7 +11,7 @@ use crate::{
     allowance::Allowance,
     cluster::member::Live,
     tally,
-    verdict::{Check, Failure},
+    verdict::{Check, RunError},
 };
 
 /// One member is checked after this many events. Nothing is drawn, so no run depends on it.
@@ -20,7 +20,7 @@ const EVENTS_PER_CHECK: usize = 1000;
 #[derive(Default)]
 pub(super) struct Structures {
     events: usize,
-    first_failure: Option<Failure>,
+    first_failure: Option<RunError>,
 }
 
 impl World {
@@ -36,14 +36,14 @@ impl World {
     }
 
     /// Reports the first violation so far, or else checks every member once more.
-    pub(super) fn check_structures(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_structures(&mut self) -> Result<(), RunError> {
         match self.structures.first_failure.take() {
             Some(failure) => Err(failure),
             None => self.slots.keys().try_for_each(|member| self.check_structures_of(*member)),
         }
     }
 
-    fn check_structures_of(&self, member: u64) -> Result<(), Failure> {
+    fn check_structures_of(&self, member: u64) -> Result<(), RunError> {
         let slot = &self.slots[&member];
         let Some(live) = &slot.live else { return Ok(()) };
 
@@ -51,7 +51,7 @@ impl World {
         let checked = check_memory(live).and_then(|()| check_disk(live, slot.damage));
         checked.map_err(|violation| {
             let place = format!("member {member} at {} us", self.now_us);
-            Failure::new(Check::Structures, violation).at(place)
+            RunError::new(Check::Structures, violation).at(place)
         })
     }
 }

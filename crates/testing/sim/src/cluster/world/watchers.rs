@@ -30,7 +30,7 @@ use crate::{
     model::Watched,
     requests,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The events that a watcher received in one uninterrupted series from revision `first`.
@@ -138,7 +138,7 @@ impl Watcher {
         header_revision: i64,
         events: &[mvccpb::Event],
         compacted: i64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let first = events.first().map_or(0, revision_of);
         let last = events.iter().map(revision_of).max().unwrap_or(0);
         let segment = self.segments.last_mut().expect("a watcher has a segment");
@@ -178,7 +178,7 @@ impl Watcher {
         Ok(())
     }
 
-    fn receive(&mut self, delivery: Delivery, compacted: i64) -> Result<(), Failure> {
+    fn receive(&mut self, delivery: Delivery, compacted: i64) -> Result<(), RunError> {
         match delivery {
             Delivery::Events { header_revision, events, .. } => {
                 self.receive_events(header_revision, &events, compacted)?;
@@ -260,7 +260,7 @@ impl World {
     }
 
     /// Lets the watchers of a member read their queues, and disconnected watchers connect to it.
-    pub(super) fn watch_turn(&mut self, member: u64) -> Result<(), Failure> {
+    pub(super) fn watch_turn(&mut self, member: u64) -> Result<(), RunError> {
         let life = self.slots[&member].life;
         let may_connect = self.faulty || self.is_member(member);
         for at in 0..self.watchers.len() {

@@ -3,7 +3,7 @@
 //! An event may arrive before the response to its write. Every member has one watcher for each
 //! directory, so a write is complete when it has one event from each member.
 
-use crate::grpc::Failure;
+use crate::grpc::CallError;
 use api::etcdserverpb::WatchResponse;
 use bytes::Bytes;
 use prost::Message as _;
@@ -69,26 +69,26 @@ impl Deliveries {
 
 /// Checks a message to a watcher whose `last` event had that revision, and returns the revisions of
 /// its events.
-pub(super) fn revisions(message: Bytes, last: &mut i64) -> Result<Vec<i64>, Failure> {
-    let response = WatchResponse::decode(message).map_err(Failure::watch)?;
+pub(super) fn revisions(message: Bytes, last: &mut i64) -> Result<Vec<i64>, CallError> {
+    let response = WatchResponse::decode(message).map_err(CallError::watch)?;
     if response.canceled {
-        return Err(Failure::watch(match response.compact_revision {
+        return Err(CallError::watch(match response.compact_revision {
             0 => format!("canceled: {}", response.cancel_reason),
             revision => format!("canceled by the compaction of revision {revision}"),
         }));
     }
     let mut revisions = Vec::with_capacity(response.events.len());
     for event in response.events {
-        let kv = event.kv.ok_or_else(|| Failure::watch("an event has no key"))?;
-        let kv = kv.decode().map_err(Failure::watch)?;
+        let kv = event.kv.ok_or_else(|| CallError::watch("an event has no key"))?;
+        let kv = kv.decode().map_err(CallError::watch)?;
         if kv.mod_revision <= *last {
-            return Err(Failure::watch(format!(
+            return Err(CallError::watch(format!(
                 "revision {} arrived after {last}",
                 kv.mod_revision
             )));
         }
         if kv.version != 1 && event.prev_kv.is_none() {
-            return Err(Failure::watch(format!("revision {} has no prev_kv", kv.mod_revision)));
+            return Err(CallError::watch(format!("revision {} has no prev_kv", kv.mod_revision)));
         }
         *last = kv.mod_revision;
         revisions.push(kv.mod_revision);

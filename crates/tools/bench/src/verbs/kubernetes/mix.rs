@@ -6,7 +6,7 @@
 //! Invariant: an object has at most one write in flight, so only the intended comparisons fail.
 
 use crate::{
-    grpc::{Failure, Method, framed},
+    grpc::{CallError, Method, framed},
     load::Pods,
     verbs::txn::{delete, put_with_lease, range, unchanged},
 };
@@ -142,8 +142,8 @@ fn key(resource: usize, number: u64) -> Bytes {
     format!("{PREFIX}{}/{number:013}", RESOURCES[resource].name).into()
 }
 
-fn decode<M: prost::Message + Default>(response: Bytes) -> Result<M, Failure> {
-    M::decode(response).map_err(|error| Failure::Transport(format!("invalid response: {error}")))
+fn decode<M: prost::Message + Default>(response: Bytes) -> Result<M, CallError> {
+    M::decode(response).map_err(|error| CallError::Transport(format!("invalid response: {error}")))
 }
 
 impl Mix {
@@ -268,8 +268,8 @@ impl Mix {
         &mut self,
         request: &Request,
         response: Bytes,
-    ) -> Result<Option<i64>, Failure> {
-        let unexpected = |what: &str| Err(Failure::Transport(what.to_owned()));
+    ) -> Result<Option<i64>, CallError> {
+        let unexpected = |what: &str| Err(CallError::Transport(what.to_owned()));
         match request.action {
             Action::Create(resource) | Action::Update(resource) | Action::Delete(resource) => {
                 let txn: TxnResponse = decode(response)?;

@@ -9,7 +9,7 @@ pub(crate) mod trials;
 
 use crate::{
     args::load::KubernetesArgs,
-    grpc::{Channel, Failure, Keep, Method, Receiver, Sender, Target, framed, open_targets},
+    grpc::{CallError, Channel, Keep, Method, Receiver, Sender, Target, framed, open_targets},
     load::{Fleet, Load, Run},
     verbs::{txn, watch},
 };
@@ -52,7 +52,7 @@ struct State {
     streams: Vec<Sender>,
     progress_requests: usize,
     run: Option<Rc<Run>>,
-    failure: Option<Failure>,
+    failure: Option<CallError>,
 }
 
 impl State {
@@ -67,7 +67,7 @@ impl State {
         }
     }
 
-    fn fail(&mut self, failure: Failure) {
+    fn fail(&mut self, failure: CallError) {
         self.failure.get_or_insert(failure);
     }
 
@@ -80,7 +80,7 @@ impl State {
 
     /// Returns the next call. A progress request may get no response, so it is sent here and not
     /// counted.
-    fn next_request(&mut self) -> Result<Request, Failure> {
+    fn next_request(&mut self) -> Result<Request, CallError> {
         loop {
             let action = self.mix.draw();
             if let Some(request) = self.mix.request(action) {
@@ -202,7 +202,7 @@ impl Load for ControlPlane {
 }
 
 /// Sends requests until the run is over or anything has failed.
-async fn client(mut channel: Channel, run: &Run, state: &RefCell<State>) -> Result<(), Failure> {
+async fn client(mut channel: Channel, run: &Run, state: &RefCell<State>) -> Result<(), CallError> {
     while let Some(start) = run.pacer.next_start().await {
         if state.borrow().failure.is_some() {
             break;
@@ -224,7 +224,7 @@ async fn client(mut channel: Channel, run: &Run, state: &RefCell<State>) -> Resu
 }
 
 /// Waits for the outstanding events, and returns the first failure of the workload.
-async fn drain(state: &RefCell<State>, max_wait: Duration) -> Result<(), Failure> {
+async fn drain(state: &RefCell<State>, max_wait: Duration) -> Result<(), CallError> {
     let begun = Instant::now();
     loop {
         if let Some(failure) = &state.borrow().failure {
@@ -236,14 +236,14 @@ async fn drain(state: &RefCell<State>, max_wait: Duration) -> Result<(), Failure
         }
         if begun.elapsed() >= max_wait {
             let text = format!("{missing} watch events did not arrive within {max_wait:?}");
-            state.borrow_mut().fail(Failure::Transport(text));
+            state.borrow_mut().fail(CallError::Transport(text));
         }
         sleep(DRAIN_INTERVAL).await;
     }
 }
 
 /// Receives the events of one watcher until it fails.
-async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Result<Infallible, Failure> {
+async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Result<Infallible, CallError> {
     let mut last = 0;
     loop {
         let message = receiver.require("the watch stream was closed").await?;
@@ -259,7 +259,7 @@ async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Result<Infal
 
 /// Compacts once in each interval, to the revision of a few seconds ago, and counts the compactions
 /// that have finished, until one fails. The revisions that a watcher still needs are kept.
-async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State>) -> Failure {
+async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State>) -> CallError {
     let mut compacted = 0;
     let kept = (interval / 2).min(Duration::from_secs(5));
     loop {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     args::load::KubernetesArgs,
-    grpc::{Channel, Failure, Keep, Method},
+    grpc::{CallError, Channel, Keep, Method},
     load::{Fleet, Limit, Outcome, Run, drive},
     probe::{Costs, Probe, costs},
 };
@@ -147,15 +147,15 @@ impl Trials {
     }
 }
 
-fn too_late(run: &Run, allowed: u64) -> Option<Failure> {
+fn too_late(run: &Run, allowed: u64) -> Option<CallError> {
     let late = run.recorder.borrow().latencies.count_above(LATENCY_LIMIT);
     (late > allowed).then(|| {
-        Failure::Transport(format!("more than {allowed} requests took over {LATENCY_LIMIT:?}"))
+        CallError::Transport(format!("more than {allowed} requests took over {LATENCY_LIMIT:?}"))
     })
 }
 
 /// Fails a server that kept its latency low by falling behind with watch events or compactions.
-fn deferred_work(run: &Run) -> Option<Failure> {
+fn deferred_work(run: &Run) -> Option<CallError> {
     let outcome = run.outcome();
     let text = if outcome.series.get("watch").is_some_and(|watch| watch.p99_us > 1e6) {
         "the p99 of watch events was above 1s"
@@ -164,7 +164,7 @@ fn deferred_work(run: &Run) -> Option<Failure> {
     } else {
         return None;
     };
-    Some(Failure::Transport(text.into()))
+    Some(CallError::Transport(text.into()))
 }
 
 /// Creates objects, and retries while the member is overloaded or times out.
@@ -179,7 +179,7 @@ async fn create(
     let response = loop {
         let call = channel.unary(request.method, request.message.clone(), Keep::Message);
         match timeout(RECOVERY_TIMEOUT, call).await.context("a write timed out")? {
-            Err(Failure::Status { text, .. })
+            Err(CallError::Status { text, .. })
                 if api::error::Error::from_message(&text) != Some(api::error::Error::NoSpace)
                     && begun.elapsed() < RECOVERY_TIMEOUT =>
             {

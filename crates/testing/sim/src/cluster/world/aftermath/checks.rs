@@ -9,7 +9,7 @@ use crate::{
     allowance::Allowance,
     cluster::{CLUSTER, world::driver::Site},
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The rounds between two checks of a host's monitor.
@@ -71,14 +71,14 @@ impl Aftermath {
         self.server(at).voters().len() > 1 && self.has_done_without(cluster, recovered)
     }
 
-    pub(super) fn check_contacts(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_contacts(&mut self) -> Result<(), RunError> {
         for one in 0..self.hosts.len() {
             (0..one).try_for_each(|other| self.check_contact(one, other))?;
         }
         Ok(())
     }
 
-    fn check_contact(&mut self, one: usize, other: usize) -> Result<(), Failure> {
+    fn check_contact(&mut self, one: usize, other: usize) -> Result<(), RunError> {
         let known = self.contacts.remove(&(one, other));
         let [a, b] = [one, other].map(|at| self.server(at).live().map(|_| self.server(at).ids().0));
         let (Some(a), Some(b), true) = (a, b, a != b && self.reaches(one, other)) else {
@@ -107,7 +107,7 @@ impl Aftermath {
         Ok(())
     }
 
-    pub(super) fn check_voters(&self) -> Result<(), Failure> {
+    pub(super) fn check_voters(&self) -> Result<(), RunError> {
         for host in self.hosts.iter().filter(|host| host.server.ids().0 != CLUSTER.0) {
             let Some(live) = host.server.live() else { continue };
             tally::ran(Check::RejoinQuorum);

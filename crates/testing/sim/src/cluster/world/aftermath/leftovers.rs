@@ -19,7 +19,7 @@ use crate::{
         recovery::{failed, read_report},
     },
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The rounds that may pass between a peer's response and the advice that it leads to.
@@ -68,7 +68,7 @@ impl Aftermath {
         }
     }
 
-    pub(super) fn check_start(&mut self, at: usize) -> Result<(), Failure> {
+    pub(super) fn check_start(&mut self, at: usize) -> Result<(), RunError> {
         // The host may have joined another cluster in this round.
         self.note_quorums(at);
         let own = self.server(at).ids().0;
@@ -80,7 +80,7 @@ impl Aftermath {
 
     /// A survivor waits for a decision only if the cluster that it names has just had a quorum, and
     /// has done without it or is the one that it was to replace.
-    pub(super) fn check_wait(&mut self, at: usize, cluster: u64) -> Result<(), Failure> {
+    pub(super) fn check_wait(&mut self, at: usize, cluster: u64) -> Result<(), RunError> {
         tally::ran(Check::Recovery);
         let own = self.server(at).ids().0;
         let is_origin = self.orders.get(&own).is_some_and(|order| order.cluster.0 == cluster);
@@ -100,7 +100,7 @@ impl Aftermath {
     }
 
     /// No host is fenced by a cluster that has never run.
-    pub(super) fn check_fences(&self) -> Result<(), Failure> {
+    pub(super) fn check_fences(&self) -> Result<(), RunError> {
         let volumes = self.hosts.iter().filter_map(|host| host.server.volume.as_ref());
         for fence in volumes.filter_map(|volume| volume.fence.as_ref()) {
             tally::ran(Check::Leftovers);
@@ -113,7 +113,7 @@ impl Aftermath {
 
     /// Follows the advice of a survivor that waits for a decision. The operator insists on the
     /// recovery if the other cluster still serves, and otherwise restarts the survivor.
-    pub(super) fn judge_recovery(&mut self, at: usize) -> Result<(), Failure> {
+    pub(super) fn judge_recovery(&mut self, at: usize) -> Result<(), RunError> {
         let Some(&Remedy::JudgeRecovery { cluster, .. }) = self.server(at).remedy() else {
             return Ok(());
         };

@@ -33,7 +33,7 @@ use crate::{
         },
     },
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The rounds after which a supervisor starts a process that has exited.
@@ -80,7 +80,7 @@ impl Aftermath {
     }
 
     /// Returns the payloads of all entries that a stopped host's state and Raft log contain.
-    pub(super) fn held(&self, at: usize) -> Result<Vec<Bytes>, Failure> {
+    pub(super) fn held(&self, at: usize) -> Result<Vec<Bytes>, RunError> {
         let Some(Volume { cluster, disk: Some(disk), .. }) = &self.hosts[at].server.volume else {
             return Ok(Vec::new());
         };
@@ -89,7 +89,7 @@ impl Aftermath {
         Ok(before.chain(entries_of(&log)?.iter().map(payload)).collect())
     }
 
-    fn check_rejoin(&self, at: usize, cluster: u64) -> Result<(), Failure> {
+    fn check_rejoin(&self, at: usize, cluster: u64) -> Result<(), RunError> {
         let is_put = |data: &Bytes| {
             InternalRaftRequest::decode(data.clone())
                 .is_ok_and(|request| request.put.is_some() || request.txn.is_some())
@@ -106,7 +106,7 @@ impl Aftermath {
         Ok(())
     }
 
-    fn note_recovery(&mut self, at: usize, order: &Order) -> Result<(), Failure> {
+    fn note_recovery(&mut self, at: usize, order: &Order) -> Result<(), RunError> {
         let mut kept = self.held(at)?;
         kept.push(marker(order.new_cluster.0));
         self.logs.insert(order.new_cluster.0, kept);
@@ -150,7 +150,7 @@ impl Site for Aftermath {
         _: &[String],
         route: Route,
         request: Request,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<u64>, RunError> {
         let leads =
             |to: &usize| self.server(*to).leads() && self.server(*to).ids().0 == request.cluster.0;
         let Some(leader) = self.reachable(at).into_iter().find(leads) else { return Ok(None) };
@@ -179,14 +179,14 @@ impl Site for Aftermath {
         Ok(Some(call))
     }
 
-    fn feed(&mut self, at: usize, input: Input) -> Result<(), Failure> {
+    fn feed(&mut self, at: usize, input: Input) -> Result<(), RunError> {
         let now_ms = self.now_ms();
         let Some(live) = &mut self.hosts[at].server.process.live else { return Ok(()) };
         live.handle(input, now_ms)?;
         self.drain(at)
     }
 
-    fn observe(&mut self, at: usize, change: Change) -> Result<(), Failure> {
+    fn observe(&mut self, at: usize, change: Change) -> Result<(), RunError> {
         match change {
             Change::Joins(new) => {
                 self.check_rejoin(at, new.cluster)?;

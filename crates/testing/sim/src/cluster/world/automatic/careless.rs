@@ -15,7 +15,7 @@ use crate::{
     allowance::Allowance,
     cluster::world::server::{Copied, Volume},
     tally::{self, Strike, struck},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// One seed in this many begins with [`Installation::grow_from_one`], and has more of [`FAULTS`].
@@ -47,7 +47,7 @@ fn has_applied_all(report: &MemberReport) -> bool {
 
 impl Installation {
     /// Begins with one member and adds others, which makes its first list and its copy dangerous.
-    pub(super) fn grow_from_one(&mut self) -> Result<(), Failure> {
+    pub(super) fn grow_from_one(&mut self) -> Result<(), RunError> {
         self.size = 1;
         self.faulty_rounds = self.faulty_rounds / 2 + 3 * GROWTH_ROUNDS;
         self.wait(GROWTH_ROUNDS)?;
@@ -58,7 +58,7 @@ impl Installation {
 
     /// Recovers a cluster twice, and starts a member of the first recovery beside the second one.
     /// That member is either alone in its cluster, or lacks the other voter.
-    pub(super) fn leave_recovery_behind(&mut self) -> Result<(), Failure> {
+    pub(super) fn leave_recovery_behind(&mut self) -> Result<(), RunError> {
         let lateness = std::mem::replace(&mut self.lateness, 0.0);
         let failure_chance = std::mem::replace(&mut self.failure_chance, 0.0);
         self.size = PODS;
@@ -97,7 +97,7 @@ impl Installation {
         Ok(())
     }
 
-    fn wait(&mut self, rounds: u64) -> Result<(), Failure> {
+    fn wait(&mut self, rounds: u64) -> Result<(), RunError> {
         (0..rounds).try_for_each(|_| self.step())
     }
 
@@ -190,7 +190,7 @@ impl Installation {
     }
 
     /// Runs `etcdctl member remove` for a member at a former address, as `etcdutl resize` advises.
-    pub(super) fn remove_moved(&mut self) -> Result<(), Failure> {
+    pub(super) fn remove_moved(&mut self) -> Result<(), RunError> {
         for leader in 0..self.size {
             let pod = &self.pods[leader];
             if !self.leads(leader, pod.ids().0) || pod.process.locked_until > self.round {

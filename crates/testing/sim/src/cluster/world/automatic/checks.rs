@@ -23,7 +23,7 @@ use crate::{
         world::{driver::Site, recovery::is_put, server::Volume},
     },
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// Everything that has happened under one cluster ID.
@@ -110,7 +110,7 @@ impl Installation {
         self.clusters.insert(order.new_cluster.0, new);
     }
 
-    pub(super) fn check_founding(&mut self, pod: usize, root: u64) -> Result<(), Failure> {
+    pub(super) fn check_founding(&mut self, pod: usize, root: u64) -> Result<(), RunError> {
         let process = &self.pods[pod].process;
         tally::ran(Check::Founding);
         if !process.were_all_empty {
@@ -132,7 +132,7 @@ impl Installation {
         Ok(())
     }
 
-    pub(super) fn check_entry(&mut self, pod: usize, entry: &Entry) -> Result<(), Failure> {
+    pub(super) fn check_entry(&mut self, pod: usize, entry: &Entry) -> Result<(), RunError> {
         tally::ran(Check::OneHistory);
         if self.pods[pod].is_fork() {
             if self.cluster(pod).log.get(&entry.index) != Some(entry) {
@@ -160,7 +160,7 @@ impl Installation {
         Ok(())
     }
 
-    pub(super) fn acknowledge(&mut self, pod: usize, key: Bytes) -> Result<(), Failure> {
+    pub(super) fn acknowledge(&mut self, pod: usize, key: Bytes) -> Result<(), RunError> {
         if self.pods[pod].is_fork() {
             self.pods[pod].has_forked_writes = true;
             return Ok(());
@@ -178,7 +178,7 @@ impl Installation {
         Ok(())
     }
 
-    pub(super) fn check_replacement(&mut self, pod: usize, new: &Volume) -> Result<(), Failure> {
+    pub(super) fn check_replacement(&mut self, pod: usize, new: &Volume) -> Result<(), RunError> {
         let cluster = self.clusters.get_mut(&new.cluster).expect("it was founded or recovered");
         if !cluster.started.insert(new.member) {
             let what = format!("member {:x} has forgotten its votes and entries", new.member);
@@ -201,7 +201,7 @@ impl Installation {
         Ok(())
     }
 
-    pub(super) fn check_abandoned(&mut self, pod: usize) -> Result<(), Failure> {
+    pub(super) fn check_abandoned(&mut self, pod: usize) -> Result<(), RunError> {
         tally::ran(Check::WritesKept);
         let held = keys(&self.pods[pod]);
         let member = self.pods[pod].ids().1;
@@ -215,7 +215,7 @@ impl Installation {
     }
 
     /// The voters that a leader reaches remain a quorum after the change that it proposes.
-    pub(super) fn check_change(&self, pod: usize, change: &ConfChange) -> Result<(), Failure> {
+    pub(super) fn check_change(&self, pod: usize, change: &ConfChange) -> Result<(), RunError> {
         let cluster = self.pods[pod].ids().0;
         let before = self.pods[pod].server.voters();
         let mut after = before.clone();
@@ -240,7 +240,7 @@ impl Installation {
         &self,
         cluster: u64,
         done_by: (usize, Term),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         for leader in (0..PODS).filter(|at| self.leads(*at, cluster)) {
             tally::ran(Check::Scaling);
             let pod = &self.pods[leader];
@@ -268,7 +268,7 @@ impl Installation {
             })
     }
 
-    pub(super) fn check_keys(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_keys(&mut self) -> Result<(), RunError> {
         let first = keys(&self.pods[0]);
         if let Some(pod) = self.pods[..self.size].iter().position(|pod| keys(pod) != first) {
             return fail(Check::OneHistory, format!("pods 0 and {pod} have different keys"));

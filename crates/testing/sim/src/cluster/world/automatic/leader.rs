@@ -14,7 +14,7 @@ use api::{
 use raft_node::Input;
 
 use super::{Installation, PODS, ROUND_MS};
-use crate::{cluster::world::leader_view::leader_view, verdict::Failure};
+use crate::{cluster::world::leader_view::leader_view, verdict::RunError};
 
 /// The rounds for which either side waits for a request to finish.
 pub(super) const CALL_ROUNDS: u64 = 30;
@@ -72,7 +72,7 @@ impl Installation {
         self.calls.iter_mut().for_each(|call| call.is_confirmed |= call.id == id);
     }
 
-    pub(super) fn handle_calls(&mut self) -> Result<(), Failure> {
+    pub(super) fn handle_calls(&mut self) -> Result<(), RunError> {
         for _ in 0..self.calls.len() {
             let call = self.calls.remove(0);
             let Call { id, to, arrives, .. } = call;
@@ -99,7 +99,7 @@ impl Installation {
         }
     }
 
-    fn lead(&mut self, call: &Call) -> Result<Option<Decision>, Failure> {
+    fn lead(&mut self, call: &Call) -> Result<Option<Decision>, RunError> {
         let pod = call.to;
         let request = &call.request;
         let process = &self.pods[pod].process;
@@ -134,7 +134,7 @@ impl Installation {
         }
     }
 
-    pub(super) fn change(&mut self, pod: usize, change: ConfChange) -> Result<(), Failure> {
+    pub(super) fn change(&mut self, pod: usize, change: ConfChange) -> Result<(), RunError> {
         let detail = format!("{pod}, {:?} {:x}", change.r#type(), change.node_id);
         self.note("pods change the membership", detail);
         self.check_change(pod, &change)?;

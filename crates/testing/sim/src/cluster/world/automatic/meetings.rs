@@ -6,7 +6,7 @@ use super::{Installation, PODS, checks::Cluster, pod::Pod};
 use crate::{
     allowance::Allowance,
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The rounds within which one of two histories stops serving once they reach each other. Rounds
@@ -38,7 +38,7 @@ impl Installation {
     }
 
     /// A founder starts no second cluster beside one that it lists or that calls it.
-    pub(super) fn check_one_serves(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_one_serves(&mut self) -> Result<(), RunError> {
         tally::ran(Check::OneCluster);
         for (one, other) in self.serving_pairs() {
             let [one, other] = [one, other].map(|at| self.root(&self.pods[at]).expect("it serves"));
@@ -57,7 +57,7 @@ impl Installation {
     }
 
     /// Two pods of unrelated clusters do not both keep serving if they [`are_rivals`].
-    pub(super) fn check_rivals_part(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_rivals_part(&mut self) -> Result<(), RunError> {
         let earlier = std::mem::take(&mut self.rival_rounds);
         for pair in self.serving_pairs() {
             let one = &self.pods[pair.0];
@@ -92,7 +92,7 @@ impl Installation {
 
     /// After the faults, at most one of such clusters keeps serving. One of them may begin to serve
     /// only then, so the rounds count from that moment.
-    pub(super) fn check_one_remains(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_one_remains(&mut self) -> Result<(), RunError> {
         for pair in self.serving_relatives() {
             let one = &self.pods[pair.0];
             let other = &self.pods[pair.1];
@@ -113,7 +113,7 @@ impl Installation {
     }
 
     /// A member that has served stops only for a cluster that has had as many voters as its own.
-    pub(super) fn check_yield(&self, pod: usize, rival: &str) -> Result<(), Failure> {
+    pub(super) fn check_yield(&self, pod: usize, rival: &str) -> Result<(), RunError> {
         let (own, seen) = self.pods[pod].server.process.survey.as_ref().expect("it has asked");
         let rival = seen.iter().find(|it| it.peer.name == rival);
         let to = rival.and_then(|it| it.report.as_ref()).expect("the rival has responded");
@@ -130,7 +130,7 @@ impl Installation {
     /// Only an old copy stops as outdated, or a lone survivor that has not started Raft and whose
     /// relatives have continued without it. If nobody has written to it, a quorum of its old
     /// cluster is enough.
-    pub(super) fn check_outdated(&self, pod: usize) -> Result<(), Failure> {
+    pub(super) fn check_outdated(&self, pod: usize) -> Result<(), RunError> {
         let server = &self.pods[pod].server;
         let id = self.pods[pod].ids().0;
         let own = &self.clusters[&id];
@@ -155,7 +155,7 @@ impl Installation {
 
     /// An old copy does not keep serving beside a leader of its cluster that it lists or is called
     /// by.
-    pub(super) fn check_forks_stop(&mut self) -> Result<(), Failure> {
+    pub(super) fn check_forks_stop(&mut self) -> Result<(), RunError> {
         for at in 0..PODS {
             let fork = &self.pods[at];
             let meets = |leader: usize| {

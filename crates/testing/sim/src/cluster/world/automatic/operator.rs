@@ -21,7 +21,7 @@ use super::{
 use crate::{
     allowance::Allowance,
     tally::{self, Strike, struck},
-    verdict::Failure,
+    verdict::RunError,
 };
 
 /// The rounds after which `etcdutl resize` fails.
@@ -79,7 +79,7 @@ pub(super) fn draw_faults(rng: &mut StdRng) -> Vec<Fault> {
 }
 
 impl Installation {
-    pub(super) fn inject(&mut self, fault: Fault) -> Result<(), Failure> {
+    pub(super) fn inject(&mut self, fault: Fault) -> Result<(), RunError> {
         let pod = self.rng.random_range(0..self.size);
         let size = draw_size(&mut self.rng);
         match fault {
@@ -169,7 +169,7 @@ impl Installation {
         });
     }
 
-    pub(super) fn continue_resize(&mut self) -> Result<(), Failure> {
+    pub(super) fn continue_resize(&mut self) -> Result<(), RunError> {
         let Some(resize) = self.resize else { return Ok(()) };
         let Resize { size, beside, cluster, dry_run, has_passed, .. } = resize;
         if resize.ends <= self.round {
@@ -192,7 +192,7 @@ impl Installation {
         Ok(())
     }
 
-    pub(super) fn take_resize_step(&mut self, leader: usize, step: Step) -> Result<(), Failure> {
+    pub(super) fn take_resize_step(&mut self, leader: usize, step: Step) -> Result<(), RunError> {
         let resize = self.resize.as_mut().expect("its requests end with it");
         resize.needs_leader = true;
         match step {
@@ -215,7 +215,7 @@ impl Installation {
     }
 
     /// Changes the StatefulSet. The pods that stay keep their lists until they restart.
-    fn scale(&mut self, resize: Resize) -> Result<(), Failure> {
+    fn scale(&mut self, resize: Resize) -> Result<(), RunError> {
         let shrinks = resize.size < self.size;
         self.size = resize.size;
         self.note(if shrinks { "pods are scaled down" } else { "pods are scaled up" }, self.size);

@@ -34,7 +34,7 @@ use crate::{
             server::{Server, Volume},
         },
     },
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The rounds between two writes of a pod's client.
@@ -44,7 +44,7 @@ const LOCAL_LATENESS: f64 = 0.03;
 
 impl Installation {
     /// Lets one round pass for a pod.
-    pub(super) fn act(&mut self, pod: usize) -> Result<(), Failure> {
+    pub(super) fn act(&mut self, pod: usize) -> Result<(), RunError> {
         self.feed(pod, Input::Tick)?;
         if self.rng.random_bool(0.2) {
             self.drive(pod, Live::flush_store)?;
@@ -73,7 +73,7 @@ impl Installation {
         own.server.boot(flags, Program::member, now_ms);
     }
 
-    fn write(&mut self, pod: usize) -> Result<(), Failure> {
+    fn write(&mut self, pod: usize) -> Result<(), RunError> {
         if self.rng.random_bool(0.5) {
             return Ok(());
         }
@@ -145,7 +145,7 @@ impl Installation {
         strangers::ignores(&shared.membership(), pod.server.receiver(), sender)
     }
 
-    fn observe_join(&mut self, pod: usize, new: &Volume) -> Result<(), Failure> {
+    fn observe_join(&mut self, pod: usize, new: &Volume) -> Result<(), RunError> {
         let event = match self.pods[pod].server.data() {
             None => "pods join empty",
             Some(old) if old.notes.standing.hold.is_some() => "pods join after their removal",
@@ -155,7 +155,7 @@ impl Installation {
         self.check_replacement(pod, new)
     }
 
-    fn observe_stop(&mut self, pod: usize, stop: &Stop) -> Result<(), Failure> {
+    fn observe_stop(&mut self, pod: usize, stop: &Stop) -> Result<(), RunError> {
         let hold = if let Stop::Leave(standing) = stop { standing.hold.as_ref() } else { None };
         let (event, checked) = match (stop, hold) {
             (_, Some(Hold::Abandoned)) => ("pods abandon their data", self.check_abandoned(pod)),
@@ -205,7 +205,7 @@ impl Site for Installation {
         _: &[String],
         route: admission::Route,
         request: Request,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<u64>, RunError> {
         if matches!(route, admission::Route::Heal | admission::Route::Rejoin) {
             return fail(Check::Assertion, format!("intact pod {at} asks to {route:?}"));
         }
@@ -220,11 +220,11 @@ impl Site for Installation {
         Ok(call)
     }
 
-    fn feed(&mut self, at: usize, input: Input) -> Result<(), Failure> {
+    fn feed(&mut self, at: usize, input: Input) -> Result<(), RunError> {
         Installation::feed(self, at, input)
     }
 
-    fn observe(&mut self, at: usize, change: Change) -> Result<(), Failure> {
+    fn observe(&mut self, at: usize, change: Change) -> Result<(), RunError> {
         match change {
             Change::Confirms => {
                 self.pods[at].restart();

@@ -16,7 +16,7 @@ use super::{Installation, list::ordinal, pod::Pod};
 use crate::{
     allowance::Allowance,
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 fn advice(pod: &Pod) -> Option<&Advice> {
@@ -25,7 +25,7 @@ fn advice(pod: &Pod) -> Option<&Advice> {
 
 impl Installation {
     /// Takes the first of these steps that changes anything, so that it acts on current advice.
-    pub(super) fn visit(&mut self) -> Result<(), Failure> {
+    pub(super) fn visit(&mut self) -> Result<(), RunError> {
         let events = self.journal.len();
         self.drop_forks();
         self.roll_out_list(false);
@@ -43,7 +43,7 @@ impl Installation {
     }
 
     /// Fails a run that has not settled. It is the advice's fault if a pod still gives some.
-    pub(super) fn fail_unsettled(&self) -> Result<(), Failure> {
+    pub(super) fn fail_unsettled(&self) -> Result<(), RunError> {
         match self.pods[..self.size].iter().find_map(advice) {
             Some(advice) => fail(Check::Advice, format!("following {advice:?} leads nowhere")),
             None => fail(Check::Converges, "the listed members do not become one cluster's voters"),
@@ -76,7 +76,7 @@ impl Installation {
     }
 
     /// Repeats a resize that has failed or missed a member, or that a reinstallation has bypassed.
-    fn complete_resize(&mut self) -> Result<(), Failure> {
+    fn complete_resize(&mut self) -> Result<(), RunError> {
         self.remove_moved()?;
         let is_behind = |pod: &Pod| {
             pod.process.wanted.is_some_and(|wanted| wanted != self.list(self.size))
@@ -89,7 +89,7 @@ impl Installation {
     }
 
     /// Follows the remedies of single members, or the first one that affects a whole cluster.
-    fn follow_all(&mut self, is_drastic: bool) -> Result<(), Failure> {
+    fn follow_all(&mut self, is_drastic: bool) -> Result<(), RunError> {
         let events = self.journal.len();
         for pod in 0..self.size {
             match advice(&self.pods[pod]).cloned() {
@@ -101,7 +101,7 @@ impl Installation {
         Ok(())
     }
 
-    fn follow(&mut self, pod: usize, advice: &Advice) -> Result<(), Failure> {
+    fn follow(&mut self, pod: usize, advice: &Advice) -> Result<(), RunError> {
         tally::ran(Check::Advice);
         let says = |words| advice.reason.contains(words);
         match &advice.remedy {

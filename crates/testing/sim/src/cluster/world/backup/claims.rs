@@ -15,7 +15,7 @@ use crate::{
     allowance::Allowance,
     cluster::bucket::{Bucket, Harm},
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// What a member has been shown and has reported since it started.
@@ -112,7 +112,7 @@ impl Backup {
         status: &Status,
         committed: RaftIndex,
         now_ms: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let limit_ms = self.lag_limit_ms();
         let claims = self.claims.entry(member).or_default();
         let due = claims.due(committed, now_ms, limit_ms);
@@ -130,7 +130,7 @@ impl Backup {
         lag_max_ms + cut_ms + follow_ms + list_ms
     }
 
-    fn check_point(&self, member: u64, status: &Status) -> Result<(), Failure> {
+    fn check_point(&self, member: u64, status: &Status) -> Result<(), RunError> {
         ran(Check::Restorable);
         let reach = self.reach(status.timeline, []);
         if status.index <= reach {
@@ -162,7 +162,7 @@ impl Backup {
         status: &Status,
         due: RaftIndex,
         now_ms: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         ran(Check::Restorable);
         if due <= status.index {
             return Ok(());

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     cluster::{CLUSTER, bucket::Bucket},
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// IDs that no simulated member has, and with them unused addresses.
@@ -106,7 +106,7 @@ impl Backup {
         &self,
         original: Timeline,
         members: &[Member],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let mut rng = self.trial_rng();
         let (voters, learners): (Vec<_>, Vec<_>) =
             members.iter().cloned().partition(|it| !it.is_learner);

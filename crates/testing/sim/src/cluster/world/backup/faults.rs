@@ -6,7 +6,7 @@ use super::{EPOCH_MS, Event, World};
 use crate::{
     cluster::bucket::Denied,
     tally::{Strike, struck},
-    verdict::Failure,
+    verdict::RunError,
 };
 
 pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    pub(in crate::cluster) fn incident(&mut self, incident: Incident) -> Result<(), Failure> {
+    pub(in crate::cluster) fn incident(&mut self, incident: Incident) -> Result<(), RunError> {
         let faulty = self.faulty;
         let leader = self.leader();
         let running = self.running();

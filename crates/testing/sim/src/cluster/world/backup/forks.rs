@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// Both members tick this often, which is enough for several listings after the last change.
@@ -32,7 +32,7 @@ enum Accepted {
 }
 
 impl Trial<'_> {
-    fn run_fork(&mut self, accepted: Accepted) -> Result<(), Failure> {
+    fn run_fork(&mut self, accepted: Accepted) -> Result<(), RunError> {
         self.run_until_backed_up()?;
         let copy = self.volume.clone();
         let shared = copy.timeline;
@@ -70,7 +70,7 @@ impl Trial<'_> {
         self.judge_fork()
     }
 
-    fn judge_fork(&mut self) -> Result<(), Failure> {
+    fn judge_fork(&mut self) -> Result<(), RunError> {
         let catalog = Catalog::read(self.bucket.all());
         let plan = catalog.select(&Selection::new(Target::Latest, EPOCH_MS + self.now_ms));
         if !matches!(plan, Err(PlanError::Ambiguous { .. })) {
@@ -92,7 +92,7 @@ impl Trial<'_> {
 }
 
 impl Backup {
-    pub(in crate::cluster) fn check_forks(&self) -> Result<(), Failure> {
+    pub(in crate::cluster) fn check_forks(&self) -> Result<(), RunError> {
         let mut rng = self.trial_rng();
         for accepted in [Accepted::Nowhere, Accepted::AtClone, Accepted::AtOriginal] {
             let result = Trial::of_two(&mut rng).run_fork(accepted);

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     allowance::Allowance,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// Enough ticks for several listings.
@@ -62,7 +62,7 @@ impl Trial<'_> {
     }
 
     /// Runs the sender until it has entries that the backup lacks, and returns the timeline.
-    fn run_sender(&mut self, sender: Sender) -> Result<Timeline, Failure> {
+    fn run_sender(&mut self, sender: Sender) -> Result<Timeline, RunError> {
         self.start_at(&["first"]);
         self.write(10);
         self.settle()?;
@@ -89,7 +89,7 @@ impl Trial<'_> {
     }
 
     /// Pauses the sender, and lets a member lead that has received a snapshot from it.
-    fn run_receiver(&mut self, sender: Sender) -> Result<(), Failure> {
+    fn run_receiver(&mut self, sender: Sender) -> Result<(), RunError> {
         let index = self.volume.last();
         let is_silent = matches!(sender, Sender::Silent | Sender::Late);
         let timeline = self.process.shipper.status().vouched.filter(|_| !is_silent);
@@ -120,7 +120,7 @@ impl Trial<'_> {
         self.settle()
     }
 
-    fn run_handover(&mut self, sender: Sender) -> Result<(), Failure> {
+    fn run_handover(&mut self, sender: Sender) -> Result<(), RunError> {
         let old = self.run_sender(sender)?;
         self.run_receiver(sender)?;
         if sender == Sender::Late {
@@ -159,7 +159,7 @@ impl Trial<'_> {
 }
 
 impl Backup {
-    pub(in crate::cluster) fn check_handovers(&self) -> Result<(), Failure> {
+    pub(in crate::cluster) fn check_handovers(&self) -> Result<(), RunError> {
         let mut rng = self.trial_rng();
         for sender in Sender::ALL {
             let result = Trial::of_two(&mut rng).run_handover(sender);

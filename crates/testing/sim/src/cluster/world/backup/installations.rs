@@ -24,7 +24,7 @@ use super::{
 use crate::{
     cluster::bucket::Bucket,
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const PRODUCTION: &str = "http://production:2380";
@@ -125,7 +125,7 @@ impl Shared {
     }
 
     /// Checks that a value which production has just restored is refused, with advice that works.
-    fn check_advice(&self, selection: &Selection) -> Result<(), Failure> {
+    fn check_advice(&self, selection: &Selection) -> Result<(), RunError> {
         let survey = survey(&self.bucket, &self.production);
         ran(Check::Installations);
         let Err(spent) = survey.check_unspent(selection, &self.records) else {
@@ -147,7 +147,7 @@ impl Backup {
         Installation::at([PRODUCTION])
     }
 
-    pub(in crate::cluster) fn check_installations(&self, now_ms: u64) -> Result<(), Failure> {
+    pub(in crate::cluster) fn check_installations(&self, now_ms: u64) -> Result<(), RunError> {
         let mut rng = self.trial_rng();
         let mut bucket = Bucket::default();
         for (name, _) in self.bucket.all() {

@@ -24,7 +24,7 @@ use crate::{
     allowance::Allowance,
     cluster::bucket::Bucket,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The time in which the problems clear once the faults are over.
@@ -88,7 +88,7 @@ impl Backup {
         taken_us + self.settings.keep.moments_ms * 1000 <= now_us + 2000
     }
 
-    fn check_rivals_remain(&self, catalog: &Catalog) -> Result<(), Failure> {
+    fn check_rivals_remain(&self, catalog: &Catalog) -> Result<(), RunError> {
         let mut restorable = catalog.timelines.iter().filter(|(_, it)| !it.full_backups.is_empty());
         if !restorable.any(|(timeline, _)| self.is_rival(timeline)) {
             return Ok(());
@@ -111,7 +111,7 @@ impl Backup {
     }
 
     /// Checks the objects that a member of the simulated cluster is about to delete.
-    pub(super) fn check_deletion(&self, names: &[String], now_us: u64) -> Result<(), Failure> {
+    pub(super) fn check_deletion(&self, names: &[String], now_us: u64) -> Result<(), RunError> {
         for object in names.iter().filter_map(|name| Object::parse(name)) {
             ran(Check::LastCopy);
             if self.is_rival(&object.timeline()) {
@@ -131,7 +131,7 @@ impl Backup {
 
     /// Checks what retention would delete if the leader's clock jumped a year ahead now. Few of the
     /// jumps during a run meet both an audit and a full backup that could be deleted.
-    fn check_jump(&self, catalog: &Catalog, own: Timeline, now_us: u64) -> Result<(), Failure> {
+    fn check_jump(&self, catalog: &Catalog, own: Timeline, now_us: u64) -> Result<(), RunError> {
         let time_ms = (EPOCH_MS + now_us / 1000).saturating_add_signed(YEAR_MS);
         let expired = retention::expired(catalog, own, time_ms, &self.settings.keep);
         let names: Vec<String> = expired.iter().map(Object::to_string).collect();
@@ -200,7 +200,7 @@ impl World {
     }
 
     /// Runs until the leader reports exactly the problems that remain without faults.
-    pub(in crate::cluster) fn check_backup_health(&mut self) -> Result<(), Failure> {
+    pub(in crate::cluster) fn check_backup_health(&mut self) -> Result<(), RunError> {
         let deadline_us = self.now_us + CLEAR_US;
         while let Some(backup) = &self.backup {
             let status = self.backup_status().unwrap_or_default();

@@ -17,7 +17,7 @@ use crate::{
     allowance::Allowance,
     cluster::{bucket::entries_of, world::damage::Damage},
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// What the members' WALs have returned, and what they may lack.
@@ -73,7 +73,7 @@ impl World {
         member: u64,
         (from, to): (RaftIndex, RaftIndex),
         bytes_max: usize,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, RunError> {
         let slot = &self.slots[&member];
         let (Some(live), Some(backup)) = (&slot.live, &mut self.backup) else {
             return Ok(Response::Gone);

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     allowance::Allowance,
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const TRIALS: usize = 100;
@@ -46,7 +46,7 @@ impl Trial<'_> {
         }
     }
 
-    fn run(&mut self, fate: Fate, faults: Faults) -> Result<(), Failure> {
+    fn run(&mut self, fate: Fate, faults: Faults) -> Result<(), RunError> {
         if fate != Fate::Wiped {
             self.run_until_backed_up()?;
         }
@@ -68,7 +68,7 @@ impl Trial<'_> {
     }
 
     /// Judges the backup of a member that has kept the entries of `before` up to `shared`.
-    fn judge(&self, before: &Catalog, shared: RaftIndex, faults: Faults) -> Result<(), Failure> {
+    fn judge(&self, before: &Catalog, shared: RaftIndex, faults: Faults) -> Result<(), RunError> {
         ran(Check::RolledBackBackup);
         let after = Catalog::read(self.bucket.all());
         let mut lost = before.timelines.iter().filter(|(_, it)| it.continues_after(shared));
@@ -98,13 +98,13 @@ impl Trial<'_> {
 }
 
 impl Backup {
-    pub(in crate::cluster) fn check_rollbacks(&self) -> Result<(), Failure> {
+    pub(in crate::cluster) fn check_rollbacks(&self) -> Result<(), RunError> {
         let mut rng = self.trial_rng();
         (0..TRIALS).try_for_each(|_| run_trial(&mut rng))
     }
 }
 
-fn run_trial(rng: &mut StdRng) -> Result<(), Failure> {
+fn run_trial(rng: &mut StdRng) -> Result<(), RunError> {
     let fate =
         [Fate::Kept, Fate::Wiped, Fate::RolledBack, Fate::RolledBack][rng.random_range(0..4)];
     let stalls = [0.0, 0.5, 1.0][rng.random_range(0..3)];

@@ -16,7 +16,7 @@ use super::Backup;
 use crate::{
     cluster::CLUSTER,
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const SERIES: usize = 16;
@@ -48,7 +48,7 @@ struct Series<'a> {
 impl Series<'_> {
     /// Restores from the original backup or the last cluster's. The clock is right, unless the
     /// restore finds the record of the last cluster.
-    fn restore_backup(&mut self) -> Result<(), Failure> {
+    fn restore_backup(&mut self) -> Result<(), RunError> {
         let mut source = self.original.clone();
         if self.rng.random_bool(0.5) {
             let revision = self.saved[self.saved.len() - 1];
@@ -75,7 +75,7 @@ impl Series<'_> {
         Ok(())
     }
 
-    fn restore_snapshot(&mut self) -> Result<(), Failure> {
+    fn restore_snapshot(&mut self) -> Result<(), RunError> {
         let saved = self.saved[self.rng.random_range(0..self.saved.len())];
         let near_clock =
             revisions::of_clock(self.now_ms) + self.rng.random_range(-20..5) * USUAL_BUMP;
@@ -121,7 +121,7 @@ impl Backup {
         original: &Catalog,
         served: i64,
         now_ms: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let mut rng = self.trial_rng();
         for _ in 0..SERIES {
             let mut series = Series {

@@ -5,7 +5,7 @@ use api::ids::RaftIndex;
 use member_core::transfer::received;
 
 use super::World;
-use crate::{cluster::member::Packet, verdict::Failure};
+use crate::{cluster::member::Packet, verdict::RunError};
 
 impl World {
     pub(in crate::cluster) fn vouched_timeline(&self, member: u64) -> Option<Timeline> {
@@ -13,7 +13,7 @@ impl World {
     }
 
     /// Tells the recipient's shipper about a packet, if that is a snapshot.
-    pub(in crate::cluster) fn offer_timeline(&mut self, packet: &Packet) -> Result<(), Failure> {
+    pub(in crate::cluster) fn offer_timeline(&mut self, packet: &Packet) -> Result<(), RunError> {
         let member = packet.message.to;
         let index = received::announced(&packet.message).filter(|_| self.live(member).is_some());
         let (Some(index), Some(backup)) = (index, &mut self.backup) else { return Ok(()) };
@@ -23,7 +23,7 @@ impl World {
         self.notify_shipper(member, Event::SnapshotReceived { index, timeline })
     }
 
-    pub(in crate::cluster) fn adopt_timeline(&mut self, member: u64) -> Result<(), Failure> {
+    pub(in crate::cluster) fn adopt_timeline(&mut self, member: u64) -> Result<(), RunError> {
         let index = self.live(member).map(|live| RaftIndex(live.workers.env.disk.replaced));
         let (Some(index), Some(backup)) = (index, &mut self.backup) else { return Ok(()) };
 

@@ -17,7 +17,7 @@ use rand::{RngExt, rngs::StdRng};
 use super::{EPOCH_MS, snapshot};
 use crate::{
     cluster::{CLUSTER, bucket::Bucket},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const TICK_MS: u64 = 100;
@@ -118,7 +118,7 @@ impl<'a> Trial<'a> {
         self.process.is_ready = true;
     }
 
-    pub(super) fn run_until_backed_up(&mut self) -> Result<(), Failure> {
+    pub(super) fn run_until_backed_up(&mut self) -> Result<(), RunError> {
         self.start(Faults::default());
         // The Raft log passes the end of the backup before the first listing, or after it.
         for _ in 0..3 {
@@ -129,7 +129,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Runs until the backup has the member's last entry.
-    pub(super) fn settle(&mut self) -> Result<(), Failure> {
+    pub(super) fn settle(&mut self) -> Result<(), RunError> {
         for _ in 0..SETTLE_TICKS {
             self.tick();
             if self.is_backed_up() && self.is_restorable() {

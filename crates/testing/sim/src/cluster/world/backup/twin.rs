@@ -26,7 +26,7 @@ use super::{
 use crate::{
     cluster::{CLUSTER, bucket::Bucket},
     tally::ran,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 pub(super) const TURN_US: u64 = 200_000;
@@ -183,7 +183,7 @@ enum Restore {
 impl Backup {
     /// Starts restored clusters on copies of the listing. Only one that replaces a stopped cluster
     /// may supersede `own`, and none may delete anything yet, however short its retention is.
-    pub(in crate::cluster) fn check_successors(&self, own: Timeline) -> Result<(), Failure> {
+    pub(in crate::cluster) fn check_successors(&self, own: Timeline) -> Result<(), RunError> {
         use Restore::{AfterStop, Drill, WhileRunning};
         let cluster = ClusterId(!CLUSTER.0);
         let survey = survey(&self.bucket, &Backup::production());
@@ -228,7 +228,7 @@ impl Backup {
 }
 
 impl World {
-    pub(super) fn twin_acts(&mut self) -> Result<(), Failure> {
+    pub(super) fn twin_acts(&mut self) -> Result<(), RunError> {
         let now_ms = self.now_us / 1000;
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let Some(twin) = &mut backup.twin else { return Ok(()) };

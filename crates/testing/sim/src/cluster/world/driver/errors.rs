@@ -5,7 +5,7 @@ use std::fmt;
 use ::repair::{life::ExitReason, rules::advice::Advice};
 
 use super::{Driver, Site};
-use crate::{allowance::Allowance, cluster::world::server::Server, tally, verdict::Failure};
+use crate::{allowance::Allowance, cluster::world::server::Server, tally, verdict::RunError};
 
 /// The error of a simulated action.
 #[derive(Clone, Copy, Debug)]
@@ -56,8 +56,8 @@ impl Errors {
         self,
         site: &mut dyn Site,
         at: usize,
-        action: impl FnOnce(&mut dyn Site, usize) -> Result<T, Failure>,
-    ) -> Result<Result<T, ActionError>, Failure> {
+        action: impl FnOnce(&mut dyn Site, usize) -> Result<T, RunError>,
+    ) -> Result<Result<T, ActionError>, RunError> {
         if site.injects(self.before) {
             return Ok(Err(ActionError::Injected));
         }
@@ -91,7 +91,7 @@ impl Driver {
         &self,
         errors: Errors,
         is_remote: bool,
-        action: impl FnOnce(&mut dyn Site, usize) -> Result<T, Failure> + 'static,
+        action: impl FnOnce(&mut dyn Site, usize) -> Result<T, RunError> + 'static,
     ) -> Result<T, ActionError> {
         self.once(is_remote, move |site, at| errors.around(site, at, action)).await
     }

@@ -24,7 +24,7 @@ use crate::{
         member::{Identity, Live, wal_dir},
         world::recovery::failed,
     },
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// A member's report, the membership at the end of its Raft log, whether it is a survivor without
@@ -32,7 +32,7 @@ use crate::{
 type Opened =
     Result<(MemberReport, Membership, bool, Option<Founder>), Option<ExitReason<ActionError>>>;
 
-fn open(site: &mut dyn Site, at: usize, is_forced: bool) -> Result<Opened, Failure> {
+fn open(site: &mut dyn Site, at: usize, is_forced: bool) -> Result<Opened, RunError> {
     let settings = site.identity(at);
     let seed = site.id();
     let server = site.server_mut(at);
@@ -54,7 +54,7 @@ fn open(site: &mut dyn Site, at: usize, is_forced: bool) -> Result<Opened, Failu
     let disk = volume.disk.take().expect("Raft does not run");
     let mut live = Live::start(identity.clone(), disk, seed)?;
     if is_forced {
-        let disk = make_alone(live, &identity).map_err(|it| Failure::new(Check::Restart, it))?;
+        let disk = make_alone(live, &identity).map_err(|it| RunError::new(Check::Restart, it))?;
         live = Live::start(identity, disk, seed)?;
     }
 

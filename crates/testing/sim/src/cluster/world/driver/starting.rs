@@ -22,7 +22,7 @@ use crate::{
             server::{Server, Volume},
         },
     },
-    verdict::Failure,
+    verdict::RunError,
 };
 
 fn brief_report(server: &Server) -> MemberReport {
@@ -40,7 +40,7 @@ fn brief_report(server: &Server) -> MemberReport {
 }
 
 /// Reads the disk only if a note or a fault keeps the member from opening it, which saves time.
-fn verify(server: &Server) -> Result<Verified, Failure> {
+fn verify(server: &Server) -> Result<Verified, RunError> {
     let volume = server.volume.as_ref().expect("a note or a WAL is on a volume");
     let mark = volume.fence.clone();
     let is_held = mark.is_some() || volume.notes.standing.hold.is_some() || volume.fault.is_some();
@@ -71,7 +71,7 @@ fn put_in_place(site: &mut dyn Site, at: usize, volume: Volume) -> Result<(), Ac
 }
 
 /// Returns the recovered volume, unless the old one no longer is as the order expects.
-fn recover(site: &dyn Site, at: usize, order: &Order) -> Result<Option<Volume>, Failure> {
+fn recover(site: &dyn Site, at: usize, order: &Order) -> Result<Option<Volume>, RunError> {
     let old = site.server(at).volume.as_ref().expect("the order was on a volume");
     let disk = old.disk.as_ref().expect("Raft does not run");
     let has_moved = Log::read(&disk.fs, &wal_dir()).map_err(failed)?.last != order.last;

@@ -21,7 +21,7 @@ use crate::{
     allowance::Allowance,
     cluster::world::driver::Site,
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The rounds for which a sole voter may wait after its cluster has lost the quorum. They are five
@@ -46,7 +46,7 @@ pub(super) enum Cause {
 
 impl Fleet {
     /// Checks that a member has a cause for this stop or, without one, for exiting.
-    pub(super) fn check_stop(&self, at: usize, stop: Option<&Stop>) -> Result<(), Failure> {
+    pub(super) fn check_stop(&self, at: usize, stop: Option<&Stop>) -> Result<(), RunError> {
         tally::ran(Check::QuorumKept);
         let voters = self.server(at).voters().len();
         let is_removal =
@@ -75,7 +75,7 @@ impl Fleet {
         Ok(())
     }
 
-    pub(super) fn check_host(&mut self, at: usize) -> Result<(), Failure> {
+    pub(super) fn check_host(&mut self, at: usize) -> Result<(), RunError> {
         let host = &self.hosts[at];
         let forks = &host.server.process.forks;
         if self.hosts.iter().any(|it| it.history == host.history && it.peer.is_at(forks)) {
@@ -104,7 +104,7 @@ impl Fleet {
         Ok(())
     }
 
-    fn check_no_fence(&self) -> Result<(), Failure> {
+    fn check_no_fence(&self) -> Result<(), RunError> {
         match (0..HOSTS).find(|at| self.server(*at).volume.iter().any(|it| it.fence.is_some())) {
             Some(at) => {
                 fail(Check::SurvivorWaits, format!("an abandoned recovery fences host {at}"))
@@ -113,7 +113,7 @@ impl Fleet {
         }
     }
 
-    fn check_old_data(&mut self, at: usize) -> Result<(), Failure> {
+    fn check_old_data(&mut self, at: usize) -> Result<(), RunError> {
         let mut originals = (0..HOSTS).filter(|it| self.hosts[*it].history == History::Original);
         if originals.any(|it| self.reaches(at, it) && self.leads_quorum(it)) {
             self.witnessed = Some(self.round);
@@ -135,7 +135,7 @@ impl Fleet {
     }
 
     /// A member with a leader lets no Raft message of another history in.
-    pub(super) fn check_message(&self, from: usize, to: usize) -> Result<(), Failure> {
+    pub(super) fn check_message(&self, from: usize, to: usize) -> Result<(), RunError> {
         let server = self.server(to);
         let is_foreign = self.hosts[from].history != self.hosts[to].history;
         if is_foreign && server.has_leader() && !server.runs_etcd {
@@ -145,7 +145,7 @@ impl Fleet {
     }
 
     /// The members of a history apply the same entries, and the original applies none of a copy.
-    pub(super) fn check_entry(&mut self, at: usize, entry: Entry) -> Result<(), Failure> {
+    pub(super) fn check_entry(&mut self, at: usize, entry: Entry) -> Result<(), RunError> {
         tally::ran(Check::ForksApart);
         let host = &mut self.hosts[at];
         let known = self.logs.entry((host.history, entry.index)).or_insert_with(|| entry.clone());

@@ -20,18 +20,18 @@ use crate::{
         world::{driver::Site, server::Volume},
     },
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 /// The rounds for which the operator waits for the result of one step.
 const PATIENCE_ROUNDS: u64 = 900;
 
 impl Fleet {
-    pub(super) fn wait(&mut self, rounds: u64) -> Result<(), Failure> {
+    pub(super) fn wait(&mut self, rounds: u64) -> Result<(), RunError> {
         (0..rounds).try_for_each(|_| self.step())
     }
 
-    pub(super) fn wait_up_to(&mut self, rounds: u64) -> Result<(), Failure> {
+    pub(super) fn wait_up_to(&mut self, rounds: u64) -> Result<(), RunError> {
         let rounds = self.rng.random_range(0..=rounds);
         self.wait(rounds)
     }
@@ -41,8 +41,8 @@ impl Fleet {
         &mut self,
         check: Check,
         goal: &str,
-        attempt: impl Fn(&mut Fleet) -> Result<bool, Failure>,
-    ) -> Result<(), Failure> {
+        attempt: impl Fn(&mut Fleet) -> Result<bool, RunError>,
+    ) -> Result<(), RunError> {
         tally::ran(check);
         for _ in 0..PATIENCE_ROUNDS {
             if attempt(self)? {
@@ -58,12 +58,12 @@ impl Fleet {
         check: Check,
         goal: &str,
         is_reached: impl Fn(&Fleet) -> bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         self.repeat(check, goal, |fleet| Ok(is_reached(fleet)))
     }
 
     /// Waits until each of these hosts is a voter, and has acknowledged a new write.
-    pub(super) fn await_writes(&mut self, check: Check, hosts: &[usize]) -> Result<(), Failure> {
+    pub(super) fn await_writes(&mut self, check: Check, hosts: &[usize]) -> Result<(), RunError> {
         let began = self.round;
         self.wait_until(check, &format!("the hosts {hosts:?} serve"), |fleet| {
             hosts.iter().map(|at| &fleet.hosts[*at]).all(|host| {
@@ -118,7 +118,7 @@ impl Fleet {
         }
     }
 
-    pub(super) fn found(&mut self, hosts: &[usize]) -> Result<(), Failure> {
+    pub(super) fn found(&mut self, hosts: &[usize]) -> Result<(), RunError> {
         for &at in hosts {
             if self.mode != Mode::Automatic {
                 self.hosts[at].server.volume = Some(self.first_volume(at, hosts, ""));
@@ -129,12 +129,12 @@ impl Fleet {
     }
 
     /// Adds the other hosts to the cluster of the first, one at a time and on empty volumes.
-    pub(super) fn grow(&mut self, hosts: &[usize]) -> Result<(), Failure> {
+    pub(super) fn grow(&mut self, hosts: &[usize]) -> Result<(), RunError> {
         (1..hosts.len()).try_for_each(|last| self.add(&hosts[..=last]))
     }
 
     /// Adds the last host to the cluster of the others.
-    pub(super) fn add(&mut self, hosts: &[usize]) -> Result<(), Failure> {
+    pub(super) fn add(&mut self, hosts: &[usize]) -> Result<(), RunError> {
         let new = hosts[hosts.len() - 1];
         self.install(new, None, self.hosts[hosts[0]].history);
         match self.mode {
@@ -144,7 +144,7 @@ impl Fleet {
         self.await_writes(Check::ProcedureEnds, &[new])
     }
 
-    pub(super) fn move_leader(&mut self, to: usize) -> Result<(), Failure> {
+    pub(super) fn move_leader(&mut self, to: usize) -> Result<(), RunError> {
         let transferee = MemberId(self.server(to).ids().1);
         self.repeat(Check::ProcedureEnds, "the leadership moves", |fleet| {
             match (0..HOSTS).find(|at| fleet.can_decide(*at)) {
@@ -158,7 +158,7 @@ impl Fleet {
     }
 
     /// Runs `etcdctl member add`, starts the member, and promotes it if it is a learner.
-    fn add_member(&mut self, new: usize, hosts: &[usize]) -> Result<(), Failure> {
+    fn add_member(&mut self, new: usize, hosts: &[usize]) -> Result<(), RunError> {
         let id = self.id();
         let is_learner = self.rng.random();
         let member = Member { name: String::new(), is_learner, ..self.member_at(new, id) };
@@ -178,7 +178,7 @@ impl Fleet {
     }
 
     /// Runs `etcdctl member update`, to give a sole voter the address of its host.
-    pub(super) fn update_address(&mut self, at: usize) -> Result<(), Failure> {
+    pub(super) fn update_address(&mut self, at: usize) -> Result<(), RunError> {
         let moved = self.member_at(at, self.server(at).ids().1);
         let update = ConfChange {
             r#type: ConfChangeType::ConfChangeUpdateNode as i32,
@@ -196,7 +196,7 @@ impl Fleet {
         &mut self,
         hosts: &[usize],
         missing: impl Fn(&Membership) -> Option<ConfChange>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         self.repeat(Check::ProcedureEnds, "the membership changes", |fleet| {
             let Some(first) = fleet.server(hosts[0]).live() else { return Ok(false) };
             let Some(change) = missing(&first.shared().membership()) else { return Ok(true) };
@@ -208,7 +208,7 @@ impl Fleet {
     }
 
     /// Starts a host with `--force-new-cluster`, and perhaps restarts it without that flag.
-    pub(super) fn force(&mut self, at: usize, listed: &[usize]) -> Result<(), Failure> {
+    pub(super) fn force(&mut self, at: usize, listed: &[usize]) -> Result<(), RunError> {
         self.note("hosts force a new cluster", at);
         self.stop(at);
         self.hosts[at].history = History::Second;
@@ -225,7 +225,7 @@ impl Fleet {
     }
 
     /// Runs `etcdutl recover` on a host that reaches nobody, until it succeeds.
-    pub(super) fn recover(&mut self, at: usize) -> Result<(), Failure> {
+    pub(super) fn recover(&mut self, at: usize) -> Result<(), RunError> {
         self.repeat(Check::ProcedureEnds, "a recovery succeeds", |fleet| {
             if fleet.hosts[at].history == History::Second {
                 return Ok(true);

@@ -33,7 +33,7 @@ use crate::{
         member::{snap_dir, wal_dir},
         world::{driver::Site, server::Volume},
     },
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const FOUNDERS: [usize; 3] = [0, 1, 2];
@@ -41,7 +41,7 @@ const FOUNDERS: [usize; 3] = [0, 1, 2];
 const RESTORED_WRITES: u64 = 30;
 
 impl Fleet {
-    pub(super) fn run_founder_script(&mut self) -> Result<(), Failure> {
+    pub(super) fn run_founder_script(&mut self) -> Result<(), RunError> {
         // With automatic membership, an empty member never has old IDs.
         if self.mode == Mode::Automatic {
             self.mode = Mode::Default;
@@ -59,7 +59,7 @@ impl Fleet {
     }
 
     /// Restores one member of a restored cluster, at first or again while the others serve.
-    fn restore_alone(&mut self) -> Result<(), Failure> {
+    fn restore_alone(&mut self) -> Result<(), RunError> {
         // The cluster's own snapshot has fewer writes than the member's, as many, or more.
         let writes = RESTORED_WRITES * self.rng.random_range(0..=2);
         self.note("members are restored alone", writes);
@@ -98,7 +98,7 @@ impl Fleet {
     }
 
     /// Restores a majority from an empty snapshot, which must yield to data like empty founders.
-    fn restore_empty_beside_restored(&mut self, empty_token: &str) -> Result<(), Failure> {
+    fn restore_empty_beside_restored(&mut self, empty_token: &str) -> Result<(), RunError> {
         let token = self.restored_token(RESTORED_WRITES)?;
         self.hosts[0].server.volume = Some(self.restored_volume(0, RESTORED_WRITES, &token)?);
         self.start(0, &FOUNDERS);
@@ -118,7 +118,7 @@ impl Fleet {
 
     /// Restores some founders as etcd's tool does, from a snapshot that may be empty, and starts
     /// the others empty.
-    fn found_beside_restored(&mut self) -> Result<(), Failure> {
+    fn found_beside_restored(&mut self) -> Result<(), RunError> {
         let (restored, empty) = FOUNDERS.split_at(self.rng.random_range(1..=2));
         let writes = if self.rng.random_bool(0.6) { RESTORED_WRITES } else { 0 };
         self.note("founders are restored", (restored, writes));
@@ -151,21 +151,21 @@ impl Fleet {
     }
 
     /// Returns the token that `etcdutl` derives from a snapshot with this many writes.
-    fn restored_token(&self, writes: u64) -> Result<String, Failure> {
+    fn restored_token(&self, writes: u64) -> Result<String, RunError> {
         let state = identify(&self.first_volume(0, &FOUNDERS, ""), writes);
-        let state = state.map_err(|it| Failure::new(Check::Restart, it))?;
+        let state = state.map_err(|it| RunError::new(Check::Restart, it))?;
         let members = FOUNDERS.map(|at| Member::from(&self.hosts[at].peer));
         Ok(restored::token("", &members, &state, state.revision()))
     }
 
-    fn restored_volume(&self, at: usize, writes: u64, token: &str) -> Result<Volume, Failure> {
+    fn restored_volume(&self, at: usize, writes: u64, token: &str) -> Result<Volume, RunError> {
         let volume = self.first_volume(at, &FOUNDERS, token);
         let disk = restored_disk(&volume, writes, &self.tuning);
-        Ok(Volume { disk: Some(disk.map_err(|it| Failure::new(Check::Restart, it))?), ..volume })
+        Ok(Volume { disk: Some(disk.map_err(|it| RunError::new(Check::Restart, it))?), ..volume })
     }
 
     /// Restarts a founder as soon as its backend has entries of a leader.
-    fn interrupt_founder(&mut self, at: usize) -> Result<(), Failure> {
+    fn interrupt_founder(&mut self, at: usize) -> Result<(), RunError> {
         self.wait_until(Check::ProcedureEnds, "the founder has a leader", |fleet| {
             let server = fleet.server(at);
             let has_followed = server.live().is_some_and(|it| it.applied().0 > 3);
@@ -177,7 +177,7 @@ impl Fleet {
     }
 
     /// Lets the founder of a grown cluster join empty under its old ID, and interrupts its replay.
-    fn replay_as_founder(&mut self) -> Result<(), Failure> {
+    fn replay_as_founder(&mut self) -> Result<(), RunError> {
         // The replay must take several rounds.
         self.tuning.raft.max_size_per_msg = 1;
         self.tuning.raft.max_inflight = 2;
@@ -214,7 +214,7 @@ impl Fleet {
     }
 
     /// Expects a serving cluster, whether both, one or none of the other members remain.
-    fn end_replay(&mut self) -> Result<(), Failure> {
+    fn end_replay(&mut self) -> Result<(), RunError> {
         let remaining = &FOUNDERS[..self.rng.random_range(1..=3)];
         FOUNDERS[remaining.len()..].iter().for_each(|at| self.stop(*at));
         self.hosts[0].is_cut_off = false;

@@ -6,7 +6,7 @@ use rand::RngExt;
 use super::{Fleet, History, Mode, checks::Cause};
 use crate::{
     cluster::world::driver::Site,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const PRODUCTION: [usize; 3] = [0, 1, 2];
@@ -15,7 +15,7 @@ const STAGING: [usize; 3] = [3, 4, 5];
 const NOTICE_ROUNDS: u64 = 25;
 
 impl Fleet {
-    pub(super) fn run_script(&mut self) -> Result<(), Failure> {
+    pub(super) fn run_script(&mut self) -> Result<(), RunError> {
         match self.rng.random_range(0..16) {
             0..3 => self.clone_for_staging(),
             3..7 => self.restore_first_member(),
@@ -31,7 +31,7 @@ impl Fleet {
     }
 
     /// Makes a staging cluster from a copy of one volume, while it can reach the original.
-    fn clone_for_staging(&mut self) -> Result<(), Failure> {
+    fn clone_for_staging(&mut self) -> Result<(), RunError> {
         if self.mode != Mode::Automatic && self.rng.random_bool(0.3) {
             self.hosts.iter_mut().for_each(|host| host.server.runs_etcd = self.rng.random());
         }
@@ -64,7 +64,7 @@ impl Fleet {
     }
 
     /// Starts the copy of one of several members without `--force-new-cluster`.
-    fn start_duplicate(&mut self, clone: usize) -> Result<(), Failure> {
+    fn start_duplicate(&mut self, clone: usize) -> Result<(), RunError> {
         self.start(clone, &[clone]);
         self.wait_until(Check::CopyWaits, "the copy has started", |fleet| {
             let server = fleet.server(clone);
@@ -73,7 +73,7 @@ impl Fleet {
         self.expect_held(clone)
     }
 
-    fn expect_held(&mut self, at: usize) -> Result<(), Failure> {
+    fn expect_held(&mut self, at: usize) -> Result<(), RunError> {
         for _ in 0..NOTICE_ROUNDS {
             if self.server(at).live().is_some() {
                 return fail(Check::CopyWaits, format!("the copy on host {at} takes part in Raft"));
@@ -84,7 +84,7 @@ impl Fleet {
     }
 
     /// Expects the hosts of two histories to keep serving, and to report each other's calls.
-    fn expect_both(&mut self, hosts: &[usize]) -> Result<(), Failure> {
+    fn expect_both(&mut self, hosts: &[usize]) -> Result<(), RunError> {
         self.wait(NOTICE_ROUNDS)?;
         self.await_writes(Check::QuorumKept, hosts)?;
         self.wait_until(Check::ForksApart, "the forks are reported", |fleet| {
@@ -94,7 +94,7 @@ impl Fleet {
 
     /// Gives the first member of a grown cluster data in which it is alone under the same IDs,
     /// while none, one or both of the others run.
-    fn restore_first_member(&mut self) -> Result<(), Failure> {
+    fn restore_first_member(&mut self) -> Result<(), RunError> {
         self.found(&[0])?;
         let old = match self.mode != Mode::Automatic && self.rng.random() {
             // A restore starts a new Raft log, and derives the IDs from the flags again.
@@ -127,7 +127,7 @@ impl Fleet {
     }
 
     /// Starts the original's quorum while the restored member runs, which may have grown by then.
-    fn bring_old_members_back(&mut self) -> Result<(), Failure> {
+    fn bring_old_members_back(&mut self) -> Result<(), RunError> {
         let has_grown = self.rng.random_bool(0.7);
         if has_grown {
             self.stop(1);
@@ -140,7 +140,7 @@ impl Fleet {
     }
 
     /// Expects the restored member to wait while the others serve, and then resolves that.
-    fn give_way_to_quorum(&mut self) -> Result<(), Failure> {
+    fn give_way_to_quorum(&mut self) -> Result<(), RunError> {
         self.await_writes(Check::QuorumKept, &[1, 2])?;
         self.wait_until(Check::CopyWaits, "the old data is held back", |fleet| {
             let remedy = fleet.server(0).remedy();
@@ -164,7 +164,7 @@ impl Fleet {
     }
 
     /// Forces a member at its own address, whether or not the others run, and adds them again.
-    fn force_in_place(&mut self) -> Result<(), Failure> {
+    fn force_in_place(&mut self) -> Result<(), RunError> {
         self.found(&PRODUCTION)?;
         for at in [1, 2] {
             self.hosts[at].cause = Some(Cause::Forced);
@@ -186,7 +186,7 @@ impl Fleet {
     }
 
     /// Lets a voter return to a leader that was added while it was down, and so is a stranger.
-    fn miss_an_addition(&mut self) -> Result<(), Failure> {
+    fn miss_an_addition(&mut self) -> Result<(), RunError> {
         self.found(&[0, 1, 2, 3])?;
         self.stop(3);
         self.add(&[0, 1, 2, 4])?;
@@ -197,7 +197,7 @@ impl Fleet {
     }
 
     /// Starts a member at an address that its peers do not have, as when its name resolves late.
-    fn move_unannounced(&mut self) -> Result<(), Failure> {
+    fn move_unannounced(&mut self) -> Result<(), RunError> {
         self.found(&PRODUCTION)?;
         self.stop(2);
         self.wait_up_to(NOTICE_ROUNDS)?;
@@ -210,7 +210,7 @@ impl Fleet {
     }
 
     /// Starts an unrelated cluster at the address of a lost member.
-    fn reuse_address(&mut self) -> Result<(), Failure> {
+    fn reuse_address(&mut self) -> Result<(), RunError> {
         self.found(&PRODUCTION)?;
 
         self.install(0, Some(self.first_volume(0, &[0], "unrelated")), History::Second);
@@ -222,7 +222,7 @@ impl Fleet {
 
     /// Recovers a member that is cut off, and perhaps rolls it back to etcd. That must stop the
     /// others, even if they have a quorum or one of them waits to be healed.
-    fn recover_beside_old_members(&mut self) -> Result<(), Failure> {
+    fn recover_beside_old_members(&mut self) -> Result<(), RunError> {
         self.found(&PRODUCTION)?;
         self.hosts[0].is_cut_off = true;
         self.recover(0)?;
@@ -249,7 +249,7 @@ impl Fleet {
     }
 
     /// Lets a running member find corrupt rows, and restarts hosts while it heals.
-    fn heal_corrupt_rows(&mut self) -> Result<(), Failure> {
+    fn heal_corrupt_rows(&mut self) -> Result<(), RunError> {
         self.found(&PRODUCTION)?;
 
         let victim = self.rng.random_range(0..3);

@@ -23,7 +23,7 @@ use crate::{
             server::Server,
         },
     },
-    verdict::Failure,
+    verdict::RunError,
 };
 
 /// The rounds for which a member remembers a caller.
@@ -39,7 +39,7 @@ impl Fleet {
         self.leads_quorum(at) && live.applied() == live.consensus.node().positions().last
     }
 
-    pub(super) fn propose(&mut self, leader: usize, change: ConfChange) -> Result<(), Failure> {
+    pub(super) fn propose(&mut self, leader: usize, change: ConfChange) -> Result<(), RunError> {
         let change = ConfChange { id: self.id(), ..change };
         let status = self.server(leader).live().expect("it leads").consensus.node().status();
         let input =
@@ -98,7 +98,7 @@ impl Site for Fleet {
         urls: &[String],
         route: Route,
         request: Request,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<u64>, RunError> {
         let mut asked = urls.chunks(1).filter_map(|url| self.host_at(at, url));
         let leader = asked.find(|to| {
             let server = self.server(*to);
@@ -118,11 +118,11 @@ impl Site for Fleet {
         Ok(Some(call))
     }
 
-    fn feed(&mut self, at: usize, input: Input) -> Result<(), Failure> {
+    fn feed(&mut self, at: usize, input: Input) -> Result<(), RunError> {
         self.drive(at, |live, now_ms| live.handle(input, now_ms))
     }
 
-    fn observe(&mut self, at: usize, change: Change) -> Result<(), Failure> {
+    fn observe(&mut self, at: usize, change: Change) -> Result<(), RunError> {
         let host = &mut self.hosts[at];
         match change {
             Change::Joins(_) => {

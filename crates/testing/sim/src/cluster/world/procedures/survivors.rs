@@ -20,7 +20,7 @@ use crate::{
         server::Volume,
     },
     tally,
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 const SURVIVOR: usize = 0;
@@ -31,7 +31,7 @@ const WATCH_ROUNDS: u64 = 80;
 
 impl Fleet {
     /// Starts the survivor of an abandoned recovery while the others serve, and follows its advice.
-    pub(super) fn abandon_recovery(&mut self) -> Result<(), Failure> {
+    pub(super) fn abandon_recovery(&mut self) -> Result<(), RunError> {
         self.hosts[2].server.runs_etcd = self.mode != Mode::Automatic && self.rng.random_bool(0.3);
         self.found(&ALL)?;
         let (cluster, member) = self.server(SURVIVOR).ids();
@@ -66,7 +66,7 @@ impl Fleet {
     }
 
     /// Lets the survivor serve out of reach of the others and of all clients, and stops it.
-    fn elect_survivor(&mut self) -> Result<(), Failure> {
+    fn elect_survivor(&mut self) -> Result<(), RunError> {
         self.hosts[SURVIVOR].is_cut_off = true;
         self.hosts[SURVIVOR].is_idle = true;
         self.start(SURVIVOR, &ALL);
@@ -81,7 +81,7 @@ impl Fleet {
     }
 
     /// Cuts the survivor off, or restarts the others. It must keep waiting, and they must serve.
-    fn hide_quorum(&mut self) -> Result<(), Failure> {
+    fn hide_quorum(&mut self) -> Result<(), RunError> {
         self.hosts[SURVIVOR].is_cut_off = self.rng.random();
         if !self.hosts[SURVIVOR].is_cut_off {
             OTHERS.into_iter().for_each(|at| self.restart(at));
@@ -99,7 +99,7 @@ impl Fleet {
     }
 
     /// Lets the survivor's host join the old cluster in the place of its former `member`.
-    fn drop_recovery(&mut self, member: MemberId) -> Result<(), Failure> {
+    fn drop_recovery(&mut self, member: MemberId) -> Result<(), RunError> {
         self.note("recoveries are dropped", ());
         self.install(SURVIVOR, None, History::Original);
         if self.mode == Mode::Automatic {
@@ -112,7 +112,7 @@ impl Fleet {
     }
 
     /// Overrules the old cluster, which may have removed the survivor's former `member`.
-    fn insist(&mut self, cluster: ClusterId, member: MemberId) -> Result<(), Failure> {
+    fn insist(&mut self, cluster: ClusterId, member: MemberId) -> Result<(), RunError> {
         let is_removed = self.rng.random();
         self.note("operators insist on a recovery", is_removed);
         if is_removed {
@@ -126,7 +126,7 @@ impl Fleet {
     }
 
     /// Forces a recovery against members that were started empty, and serve under the old ID.
-    pub(super) fn recover_beside_empty_members(&mut self) -> Result<(), Failure> {
+    pub(super) fn recover_beside_empty_members(&mut self) -> Result<(), RunError> {
         self.found(&ALL)?;
         self.stop(SURVIVOR);
         for at in OTHERS {
@@ -149,7 +149,7 @@ impl Fleet {
         &mut self,
         mut found: Vec<MemberReport>,
         options: PlanOptions,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         self.stop(SURVIVOR);
         let old = self.hosts[SURVIVOR].server.volume().disk.take().expect("it is down");
         found.push(read_report(&old)?);
@@ -167,7 +167,7 @@ impl Fleet {
     }
 
     /// Starts the survivor, which must serve and fence the others, unless they run etcd.
-    fn replace_others(&mut self) -> Result<(), Failure> {
+    fn replace_others(&mut self) -> Result<(), RunError> {
         OTHERS.into_iter().for_each(|at| self.hosts[at].cause = Some(Cause::Recovered));
         self.start(SURVIVOR, &ALL);
         self.await_writes(Check::ProcedureEnds, &[SURVIVOR])?;

@@ -12,7 +12,7 @@ use prost::Message;
 use raft_node::Input;
 
 use super::{Fleet, HOSTS};
-use crate::{cluster::world::driver::Site, verdict::Failure};
+use crate::{cluster::world::driver::Site, verdict::RunError};
 
 impl Fleet {
     pub(super) fn reaches(&self, from: usize, to: usize) -> bool {
@@ -102,7 +102,7 @@ impl Fleet {
         }
     }
 
-    pub(super) fn deliver(&mut self) -> Result<(), Failure> {
+    pub(super) fn deliver(&mut self) -> Result<(), RunError> {
         for (from, packet) in std::mem::take(&mut self.packets) {
             let peer = packet.message.to;
             let is_snapshot = packet.database.is_some();

@@ -13,7 +13,7 @@ use crate::{
     allowance::Allowance,
     model::{Keyspace, Watched, expected_events},
     tally::{excuse, ran},
-    verdict::{Check, Failure, fail},
+    verdict::{Check, RunError, fail},
 };
 
 impl World {
@@ -22,7 +22,7 @@ impl World {
     pub(in crate::cluster::world) fn check_watchers(
         &self,
         keys: &Keyspace,
-    ) -> Result<u64, Failure> {
+    ) -> Result<u64, RunError> {
         let mut checked = 0;
         for (at, watcher) in self.watchers.iter().enumerate() {
             for (number, segment) in watcher.segments.iter().enumerate() {
@@ -41,7 +41,7 @@ impl World {
         keys: &Keyspace,
         request: &WatchCreateRequest,
         segment: &Segment,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RunError> {
         let Segment { first, events, .. } = segment;
         let last = segment.last.unwrap_or(i64::MAX).min(keys.revision);
         let mut expected = expected_events(keys, request, *first, last);
@@ -86,7 +86,7 @@ pub(super) fn check_previous(
     event: &mvccpb::Event,
     expected: &Watched,
     compacted: i64,
-) -> Result<(), Failure> {
+) -> Result<(), RunError> {
     if expected.previous.is_some() {
         ran(Check::PreviousValues);
     }
