@@ -2,7 +2,7 @@
 //!
 //! A text in backticks counts as such a path if it has a slash, and either has the extension of a
 //! source or a document or starts with a top-level directory. So `member/snap/db` is not checked.
-//! Leading directories may be omitted: `server/src/lib.rs` exists if any path ends with it.
+//! Leading directories may be omitted: `daemon/src/lib.rs` exists if any path ends with it.
 
 use std::collections::BTreeSet;
 

@@ -25,8 +25,8 @@ impl Notice {
     }
 }
 
-/// Prints the events of the `client` crate up to `level`, as etcd's client does. Only the first call
-/// in a process has an effect.
+/// Prints the events of the `client` crate up to `level`, as etcd's client does. Only the first
+/// call in a process has an effect.
 pub fn print_client_events(level: Level) {
     let subscriber = tracing_subscriber::registry().with(ClientEvents(level));
     let _already_installed = tracing::subscriber::set_global_default(subscriber);

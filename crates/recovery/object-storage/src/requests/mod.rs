@@ -1,8 +1,8 @@
 //! HTTP for object storage. `object_store` builds and signs the requests, and this module sends
 //! them over pooled connections from the `tls` crate.
 //!
-//! Every error response becomes a [`SendError`] here, so that errors are explained in one place. All
-//! responses other than objects have a size limit.
+//! Every error response becomes a [`SendError`] here, so that errors are explained in one place.
+//! All responses other than objects have a size limit.
 
 mod clock;
 mod failure;
