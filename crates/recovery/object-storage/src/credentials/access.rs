@@ -85,8 +85,7 @@ impl HttpSend for Access {
 impl FileRead for Access {
     async fn file_read(&self, path: &str) -> reqsign_core::Result<Vec<u8>> {
         let text = read_file(path).map_err(|failure| self.remember(failure))?;
-        // The library takes an indented setting of a profile for a part of the one before it.
-        Ok(text.lines().map(str::trim).collect::<Vec<_>>().join("\n").into())
+        Ok(text.trim().into())
     }
 }
 

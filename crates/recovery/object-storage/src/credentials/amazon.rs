@@ -2,15 +2,19 @@
 
 use std::path::Path;
 
-use futures_util::FutureExt as _;
 use object_store::aws::AwsCredential;
 use reqsign_aws_core::{
     AssumeRoleWithWebIdentityCredentialProvider as WebIdentity, Credential,
     ECSCredentialProvider as Container, EnvCredentialProvider as Variables,
-    IMDSv2CredentialProvider as Instance, Profile, SharedConfig,
+    IMDSv2CredentialProvider as Instance,
 };
 
-use super::{Access, Fresh, access::read_file, for_header, no_instance_credentials};
+use super::{
+    Access, Fresh,
+    access::read_file,
+    for_header, no_instance_credentials,
+    profile::{self, Profile},
+};
 use crate::{
     options::Options,
     place::{Given, Place},
@@ -85,8 +89,7 @@ pub(crate) fn find(place: &Place, region: &str, options: &Options) -> Result<Sou
         None => {
             // A file that is only for other profiles comes last, where it explains what it lacks.
             let file = file.filter(|file| Path::new(&file.path).exists());
-            let access = Access::new(place, options);
-            let meant = file.clone().filter(|file| has("AWS_PROFILE") || !file.is_blank(&access));
+            let meant = file.clone().filter(|file| has("AWS_PROFILE") || !file.is_blank());
             let source = identity.or(meant.map(of_file)).or(container).or(instance);
             source.or(file.map(of_file)).ok_or(SetupError::NoCredentials { advice: ADVICE })
         }
@@ -139,30 +142,23 @@ impl File {
         Some(File { path: given.or(usual)?, profile: profile.unwrap_or("default").to_owned() })
     }
 
-    /// Reads the profile, if it configures credentials in any way. Its section may also be named as
-    /// in `~/.aws/config`.
-    fn read(&self, access: &Access) -> Result<Option<Profile>, SendError> {
+    /// Reads the profile, if it configures credentials in any way.
+    fn read(&self) -> Result<Option<Profile>, SendError> {
         const METHODS: [&str; 5] =
             ["aws_access_key_id", "role_arn", "credential_process", "sso_session", "sso_start_url"];
-        let File { path, profile } = self;
-        // The library takes a file that it cannot read for an empty one.
-        read_file(path)?;
-        let files = SharedConfig::new().with_credentials_file(path).with_config_file(path);
-        let profile = files.with_profile(profile).load(&access.context()).now_or_never();
-        let profile = profile.expect("files are read without waiting");
-        let profile = profile.map_err(|why| SendError::Keys(format!("{path}: {why}")))?;
-        Ok(METHODS.iter().any(|name| profile.get(name).is_some()).then_some(profile))
+        let profile = profile::find(&read_file(&self.path)?, &self.profile);
+        Ok(profile.filter(|profile| METHODS.iter().any(|name| profile.contains_key(*name))))
     }
 
-    fn is_blank(&self, access: &Access) -> bool {
-        matches!(self.read(access), Ok(None))
+    fn is_blank(&self) -> bool {
+        matches!(self.read(), Ok(None))
     }
 
     async fn credential(&self, sts: &str, access: &Access) -> Result<Credential, SendError> {
         let File { path, profile: name } = self;
         let missing = || SendError::Keys(format!("{path} has no profile {name} with credentials"));
-        let profile = self.read(access)?.ok_or_else(missing)?;
-        let value = |name| profile.get(name).map(|value| value.trim_matches(['"', '\'']));
+        let profile = self.read()?.ok_or_else(missing)?;
+        let value = |name| profile.get(name).map(String::as_str);
 
         if let (Some(id), Some(secret)) =
             (value("aws_access_key_id"), value("aws_secret_access_key"))

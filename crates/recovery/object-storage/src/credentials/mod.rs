@@ -13,6 +13,7 @@ mod access;
 pub(crate) mod amazon;
 pub(crate) mod azure;
 pub(crate) mod google;
+mod profile;
 
 use std::{
     fmt,

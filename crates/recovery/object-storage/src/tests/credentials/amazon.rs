@@ -154,7 +154,6 @@ async fn a_file_hides_the_container_endpoint_only_if_its_profile_is_meant() {
         (&*other, &named[..], "has no profile none"),
         (&other, &[("HOME", "$DIR")], "has no profile default"),
         ("[default]\ncredential_process=hush\n", &variables, "are not supported"),
-        ("[default]\nhush\n", &variables, "on line 2"),
     ] {
         let refusal = cloud.refusal(&open(text, variables)).await;
         assert!(refusal.contains(why), "{refusal}");
@@ -194,6 +193,7 @@ async fn a_profile_may_be_written_in_any_usual_style() {
         "# mine\n[ profile p ] ; his\nAWS_ACCESS_KEY_ID=id\naws_secret_access_key=a=b/c+\n;x\n",
         "[p]\n  aws_access_key_id = id\t# \"old\"\n  aws_secret_access_key = hush\n",
         "[p]\naws_access_key_id = \"id\"\naws_secret_access_key = 'hush'\n",
+        "a=b\n[o]\nregion: eu-1\n[p] old\naws_access_key_id=id\naws_secret_access_key=hush\n",
         "[p]\naws_access_key_id = 'id' ; it's old\naws_secret_access_key = hush\n",
     ] {
         cloud.write("keys", text);
