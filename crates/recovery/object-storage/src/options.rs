@@ -40,10 +40,22 @@ impl Options {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Returns the variables that are not empty, without the white space around their values.
+    /// Returns the variables that `reqsign` may read, without the white space around their values.
+    /// It knows others, some of which would override the documented ones.
     pub(crate) fn for_providers(&self) -> StaticEnv {
-        let set = self.variables.iter().filter(|(_, value)| !value.is_empty());
-        let envs = set.map(|(name, value)| (name.clone(), value.trim().to_owned())).collect();
+        const NAMES: [&str; 9] = [
+            "AWS_ACCESS_KEY_ID",
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN",
+            "AWS_SECRET_ACCESS_KEY",
+            "AWS_SESSION_TOKEN",
+            "AZURE_AUTHORITY_HOST",
+            "AZURE_CLIENT_ID",
+            "AZURE_CLIENT_SECRET",
+            "AZURE_FEDERATED_TOKEN_FILE",
+            "AZURE_TENANT_ID",
+        ];
+        let pair = |name: &str| Some((name.to_owned(), self.variable(name)?.trim().to_owned()));
+        let envs = NAMES.into_iter().filter_map(pair).collect();
         StaticEnv { envs, home_dir: None }
     }
 }

@@ -11,14 +11,15 @@ use crate::{
     options::Options,
     place::{Place, Provider},
     progress::Progress,
-    requests::{Client, SendError, Trust, collect},
+    requests::{Client, KEYS_MAX_BYTES, SendError, Trust, collect},
 };
 
 /// The most that a request may stall, and for how long it is retried. A failure is thus reported
 /// before the operations that wait for the credentials reach their default time limit.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);
-/// The size limit for a response or a file with credentials.
-const KEYS_MAX_BYTES: usize = 256 << 10;
+/// The same for a service without TLS, which is on this machine or next to it. Uploads wait for a
+/// renewal, so a silent one must not hold them for long.
+const NEARBY_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
@@ -67,9 +68,11 @@ impl Access {
 
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, SendError> {
         let is_encrypted = request.uri().scheme() == Some(&Scheme::HTTPS);
-        let client = Client::new(&self.trust, is_encrypted, self.timeout);
-        let client = client.map_err(|error| SendError::Keys(error.to_string()))?;
-        let response = client.persist(request.map(Into::into), self.timeout);
+        let timeout =
+            if is_encrypted { self.timeout } else { self.timeout.min(NEARBY_TIMEOUT_MAX) };
+        let client = Client::new(&self.trust, is_encrypted, timeout);
+        let client = client.map_err(|error| SendError::Keys(error.to_string()))?.for_credentials();
+        let response = client.persist(request.map(Into::into), timeout);
         let body = Progress::current().suspended(response).await?.into_body();
         let body = collect(body, KEYS_MAX_BYTES).await?;
         Ok(Response::new(body.slice_ref(body.trim_ascii())))

@@ -37,6 +37,8 @@ use access::Access;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long before their expiry credentials are renewed.
 const RENEW_BEFORE: Duration = Duration::from_mins(5);
+/// The longest time between two renewals, because this machine's clock may be behind.
+const KEPT_MAX: Duration = Duration::from_hours(1);
 
 /// Where the credentials of one cloud come from.
 pub(crate) trait Source: Send + Sync + 'static {
@@ -64,7 +66,11 @@ impl<T> Fresh<T> {
         let left = expiry.map(|end| left(end).unwrap_or(INTERVAL));
         let kept = left.map_or(INTERVAL, |left| left.saturating_sub(RENEW_BEFORE).max(left / 2));
         let now = Instant::now();
-        Fresh { keys: Arc::new(keys), renew: now + kept, end: left.map(|left| now + left) }
+        Fresh {
+            keys: Arc::new(keys),
+            renew: now + kept.min(KEPT_MAX),
+            end: left.map(|left| now + left),
+        }
     }
 }
 

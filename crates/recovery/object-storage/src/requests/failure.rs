@@ -149,8 +149,7 @@ impl Refusal {
         let code = self.code.trim_start_matches("KMS.").trim_end_matches("Exception");
         let is_named = CODES.contains(&code) || code.contains("Throttl");
 
-        // Azure's metadata service responds with 410 while it is being updated.
-        let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT, StatusCode::GONE];
+        let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT];
         let never = [StatusCode::NOT_IMPLEMENTED, StatusCode::INSUFFICIENT_STORAGE];
         let status = self.status;
         is_named || busy.contains(&status) || status.is_server_error() && !never.contains(&status)

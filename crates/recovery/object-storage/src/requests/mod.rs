@@ -51,6 +51,8 @@ pub(crate) use retry::pause;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size limit for a successful response that may contain an error.
 const OUTCOME_MAX_BYTES: usize = 64 << 10;
+/// The size limit for a response or a file with credentials.
+pub(crate) const KEYS_MAX_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
@@ -67,6 +69,7 @@ pub(crate) struct Client {
     inner: Arc<Inner>,
     /// For how long requests are retried.
     timeout: Duration,
+    is_for_credentials: bool,
 }
 
 struct Inner {
@@ -125,7 +128,13 @@ impl Client {
             has_responded: AtomicBool::new(false),
             clock: Mutex::default(),
         };
-        Ok(Client { inner: Arc::new(inner), timeout })
+        Ok(Client { inner: Arc::new(inner), timeout, is_for_credentials: false })
+    }
+
+    /// Makes this the client of a service that issues credentials. Reading the body is then a part
+    /// of each attempt.
+    pub(crate) fn for_credentials(self) -> Client {
+        Client { is_for_credentials: true, ..self }
     }
 
     /// The server's clock at its latest response.
@@ -176,7 +185,9 @@ impl Client {
         }
 
         let mut body = HttpResponseBody::new(body);
-        if let Some(listing) = listing {
+        if self.is_for_credentials {
+            body = collect(body, KEYS_MAX_BYTES).await?.into();
+        } else if let Some(listing) = listing {
             body = listing.check(&collect(body, page::MAX_BYTES).await?)?.into();
         } else if is_batch || is_completion {
             // The library sends each Azure deletion as a batch, and drops the error code inside. S3

@@ -55,6 +55,12 @@ impl Client {
         match failure {
             // The settings have worked, so the handshake was probably interrupted.
             SendError::Certificate(_) if has_responded => self.timeout,
+            // Azure's metadata service responds like this while it is being updated.
+            SendError::Refused(refusal)
+                if self.is_for_credentials && matches!(refusal.status.as_u16(), 404 | 410) =>
+            {
+                self.timeout
+            }
             _ if !failure.is_transient() => Duration::ZERO,
             _ if has_responded => self.timeout,
             _ => self.timeout.min(FIRST_CONTACT),

@@ -167,6 +167,7 @@ impl Chain {
 
         cloud.service.fail(self.request, Fault::Error(503, "Unavailable", "later"));
         cloud.service.fail(self.request, Fault::CutBefore);
+        cloud.service.fail(self.request, Fault::CutBody(3));
         self.expect(&cloud, &bucket, 1).await;
     }
 }
@@ -230,12 +231,40 @@ async fn a_missing_token_file_is_named() {
 async fn the_transient_refusals_of_amazon_and_azure_are_retried() {
     for (chain, fault) in [
         (amazon::WEB_IDENTITY, Fault::Error(400, "IDPCommunicationError", "later")),
+        (azure::MANAGED_IDENTITY, Fault::Error(404, "", "later")),
         (azure::MANAGED_IDENTITY, Fault::Error(410, "", "later")),
     ] {
         let (cloud, bucket) = chain.start(3600).await;
         cloud.service.fail(chain.request, fault);
         chain.expect(&cloud, &bucket, 1).await;
     }
+}
+
+#[tokio::test]
+async fn a_response_that_stalls_is_requested_again() {
+    let chain = Chain { url: "s3://b?timeout=1s", ..amazon::POD_IDENTITY };
+    let (cloud, bucket) = chain.start(3600).await;
+    cloud.service.fail(chain.request, Fault::StallBody(3));
+    chain.expect(&cloud, &bucket, 1).await;
+}
+
+#[tokio::test]
+async fn credentials_for_a_day_are_renewed_after_an_hour() {
+    let chain = azure::MANAGED_IDENTITY;
+    let (cloud, bucket) = chain.start(86_400).await;
+    chain.expect(&cloud, &bucket, 1).await;
+    chain.issue(&cloud, 2, 86_400);
+    skip(Duration::from_mins(61)).await;
+    chain.expect(&cloud, &bucket, 2).await;
+}
+
+#[tokio::test]
+async fn an_undocumented_variable_selects_no_identity() {
+    let chain = azure::MANAGED_IDENTITY;
+    let (cloud, _) = chain.start(3600).await;
+    let variables = [chain.variables, &[("AZURE_OBJECT_ID", "other")]].concat();
+    cloud.expect(&cloud.open(chain.url, &variables).unwrap(), " hush-1\n").await;
+    assert!(!cloud.service.take_transcript().contains("other"));
 }
 
 #[tokio::test]
