@@ -3,14 +3,19 @@
 use go_text::duration;
 use jiff::{Timestamp, civil::DateTime, fmt::temporal::Pieces, tz::Offset};
 
-/// How `kubectl describe` and `date` print a time in English locales, without the zone.
-const PRINTED: [&str; 6] = [
+/// How `kubectl describe`, `date` and dashboards print a time in English, without the zone.
+const PRINTED: [&str; 11] = [
     "%a, %d %b %Y %T",
     "%a %b %d %T %Y",
     "%a %b %d %I:%M:%S %p %Y",
     "%a %d %b %T %Y",
     "%a %d %b %Y %T",
     "%a %d %b %Y %I:%M:%S %p",
+    "%a, %d %b %Y %R",
+    "%b %d %T %Y",
+    "%d %b %Y %T",
+    "%F %I:%M:%S %p",
+    "%F",
 ];
 
 pub fn now_ms() -> u64 {
@@ -76,8 +81,11 @@ fn zoned_date(text: &str) -> Option<(u64, bool)> {
     let printed = PRINTED.iter().find_map(|format| DateTime::strptime(format, &local).ok());
     let iso = printed.map_or(local, |time| time.to_string()) + zone;
 
-    // jiff also reads eight digits as a date, and allows a zone's name in brackets.
-    let pieces = Pieces::parse(&iso).ok().filter(|_| !is_number(&iso) && !iso.contains('['))?;
+    // jiff also allows eight digits as a date, a zone's name in brackets, and an hour without
+    // minutes, which would make `14-02` an hour with an offset.
+    let after_hour = iso.split_once(['T', ' ']).and_then(|(_, time)| time.chars().nth(2));
+    let has_minutes = after_hour.is_some_and(|it| it == ':' || it.is_ascii_digit());
+    let pieces = Pieces::parse(&iso).ok().filter(|_| has_minutes && !iso.contains('['))?;
     let offset = pieces.to_numeric_offset();
     let local = pieces.date().to_datetime(pieces.time().unwrap_or_default());
     let time = offset.unwrap_or(Offset::UTC).to_timestamp(local).ok()?;
@@ -125,6 +133,11 @@ mod tests {
             ("2025-12-31 15:00:00 +0300 +03", NOON),
             ("2025-12-31T13:00:00.25+0100", NOON + 250),
             ("20251231T120000Z", NOON),
+            ("2025-12-31 UTC", NOON - 12 * 3_600_000),
+            ("2025-12-31 01:00:00 PM +01", NOON),
+            ("31 Dec 2025 12:00:00 UTC", NOON),
+            ("Dec 31 12:00:00 UTC 2025", NOON),
+            ("Wed, 31 Dec 2025 12:00 +0000", NOON),
             ("5 minutes ago", NOON - 300_000),
             ("1767182400", NOON),
             ("@1767182400.5", NOON + 500),
@@ -156,7 +169,10 @@ mod tests {
             "Wed Dec 31 01:00:00 PM CET 2025",
             "Thu Dec 31 12:00:00 UTC 2025",
             "Wed Dec 31 12:00:00 UTC 25",
-            "2025-12-31 01:00:00 +01 PM",
+            "2025-12-31 14",
+            "2025-12-31 14-02",
+            "2025-12-31T14-02",
+            "2025-12-31T14Z",
             "2025-12-31 13:00:00+01:00 UTC",
             "2025-12-31T12:00[Europe/Berlin]",
             "2025-12-31 9:00",
