@@ -15,10 +15,10 @@ pub fn unknown_zone() -> Option<Notice> {
     let text = "ignoring TZ, because its time zone was not found";
     let solution = "correct its name, install or mount /usr/share/zoneinfo, or set TZ to a POSIX \
                     rule such as CET-1CEST,M3.5.0,M10.5.0/3";
-    // Without zone files, this name is not found, but the result is what it asks for.
-    (LOCAL.is_unknown() && value.trim_start_matches(':') != "Etc/UTC").then(|| {
-        Notice::warning(Concern::Ignored, text).text("TZ", value).text("solution", solution)
-    })
+    // Without zone files, not even UTC is found, but the result is what it asks for.
+    (LOCAL.is_unknown() && !matches!(value.trim_start_matches(':'), "" | "UTC" | "Etc/UTC")).then(
+        || Notice::warning(Concern::Ignored, text).text("TZ", value).text("solution", solution),
+    )
 }
 
 /// Appends the local time, followed by `Z` in UTC and by the offset as `+hhmm` elsewhere.
