@@ -820,6 +820,17 @@ pub struct InspectResponse {
     /// The flags that do not have their defaults, without secrets. Only administrators receive them.
     #[prost(message, repeated, tag = "111")]
     pub given_settings: ::prost::alloc::vec::Vec<SharedSetting>,
+    /// Only 0.1.0 sets the remaining fields. They hold the conditions that it shows to every user.
+    #[prost(uint64, tag = "8")]
+    pub sync_ms: u64,
+    #[prost(string, repeated, tag = "26")]
+    pub repair: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "28")]
+    pub twins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "29")]
+    pub forks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "103")]
+    pub wal_loss: ::prost::alloc::string::String,
 }
 /// What one client, prefix or method caused within the window of a TopResponse.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::oxetcdpb::Condition;
-use conditions::kinds;
+use api::oxetcdpb::{Condition, InspectResponse};
+use conditions::{Kind, kinds};
 use go_text::quote::escape;
 
 use super::{
@@ -13,37 +13,39 @@ use super::{
 
 /// The code for a condition that this release does not know.
 const UNKNOWN: &str = "condition";
+/// The mean duration of WAL syncs from which 0.1.0 counts its disk as slow.
+const SYNC_SLOW_MS: u64 = 100;
 
 /// Adds a finding for each condition that none of `findings` explains. Members with the same
 /// problem share one.
 pub(super) fn add(visits: &Visits, findings: &mut Vec<Finding>) {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for visit in visits.of_members() {
-        for condition in visit.inspection.conditions.iter().flat_map(|it| &it.conditions) {
+        for condition in of(&visit.inspection) {
             if !findings.iter().any(|finding| explains(finding, &condition.code, visit.id)) {
                 let Condition { code, level, problem, remedy, evidence, .. } = condition;
                 groups
                     .entry((code, level, problem, remedy))
                     .or_default()
-                    .push((visit.id, evidence.as_str()));
+                    .push((visit.id, evidence));
             }
         }
     }
 
     for ((code, level, problem, remedy), reports) in groups {
         let ids = BTreeSet::from_iter(reports.iter().map(|(id, _)| *id));
-        let evidence = reports.iter().map(|(_, text)| *text).filter(|text| !text.is_empty());
+        let evidence = reports.iter().map(|(_, text)| &**text).filter(|text| !text.is_empty());
         let evidence = Vec::from_iter(BTreeSet::from_iter(evidence)).join("; ");
 
         let verb = if ids.len() == 1 { "reports" } else { "report" };
-        let mut text = format!("{} {verb}: {}", visits.names(ids.clone()), printable(problem));
+        let mut text = format!("{} {verb}: {}", visits.names(ids.clone()), printable(&problem));
         if !evidence.is_empty() {
             text += &format!(" ({})", printable(&evidence));
         }
 
         let code = kinds::ALL.iter().map(|kind| kind.code).find(|known| *known == code);
         let steps = Vec::from_iter(remedy.lines().map(printable));
-        let finding = level_of(level).of(code.unwrap_or(UNKNOWN), text, &steps.join("\n"));
+        let finding = level_of(&level).of(code.unwrap_or(UNKNOWN), text, &steps.join("\n"));
         findings
             .push(Finding { member: ids.first().copied().filter(|_| ids.len() == 1), ..finding });
     }
@@ -65,6 +67,32 @@ fn explains(finding: &Finding, code: &str, member: u64) -> bool {
         _ => &[],
     };
     is_about_it && (finding.code == code || causes.contains(&finding.code))
+}
+
+/// Returns a member's conditions. For a caller without the root role, 0.1.0 has fields instead.
+fn of(inspection: &InspectResponse) -> Vec<Condition> {
+    if let Some(reported) = &inspection.conditions {
+        return reported.conditions.clone();
+    }
+
+    let wal_loss = Some(inspection.wal_loss.clone()).filter(|it| !it.is_empty());
+    let is_slow = inspection.sync_ms >= SYNC_SLOW_MS;
+    let subjects: [(&Kind, Vec<String>); 5] = [
+        (&kinds::SELF_HEALING, inspection.repair.clone()),
+        (&kinds::TWIN, inspection.twins.clone()),
+        (&kinds::FORK, inspection.forks.clone()),
+        (&kinds::WAL_LOSS, Vec::from_iter(wal_loss)),
+        (&kinds::DISK_SLOW, Vec::from_iter(is_slow.then(String::new))),
+    ];
+
+    let condition = |kind: &Kind, subject: &String| Condition {
+        code: kind.code.to_owned(),
+        level: kind.level.name().to_owned(),
+        problem: kind.problem(subject),
+        remedy: kind.remedy.to_owned(),
+        ..Condition::default()
+    };
+    subjects.iter().flat_map(|(kind, all)| all.iter().map(|it| condition(kind, it))).collect()
 }
 
 /// A level that this release does not know is a warning.

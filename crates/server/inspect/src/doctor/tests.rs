@@ -265,7 +265,12 @@ fn without_the_root_role_the_conditions_that_are_shown_count_and_the_others_are_
         visits.responded[1].inspection.conditions.as_mut().unwrap().conditions.push(fork);
     });
 
-    // A member of 0.1.0 sends none at all.
+    // A member of 0.1.0 sends fields instead.
+    check_all(&["forked-cluster", "unchecked"], 10, |visits| {
+        withhold(&mut visits.responded[1]);
+        visits.responded[1].inspection.conditions = None;
+        visits.responded[1].inspection.forks.push("http://m4:2380".into());
+    });
     for conditions in [Some(Default::default()), None] {
         let text = check_all(&["partly-checked", "unchecked"], 0, |visits| {
             withhold(&mut visits.responded[1]);
