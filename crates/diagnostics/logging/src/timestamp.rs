@@ -15,10 +15,14 @@ pub fn unknown_zone() -> Option<Notice> {
     let text = "ignoring TZ, because its time zone was not found";
     let solution = "correct its name, install or mount /usr/share/zoneinfo, or set TZ to a POSIX \
                     rule such as CET-1CEST,M3.5.0,M10.5.0/3";
-    // Without zone files, not even UTC is found, but the result is what it asks for.
-    (LOCAL.is_unknown() && !matches!(value.trim_start_matches(':'), "" | "UTC" | "Etc/UTC")).then(
-        || Notice::warning(Concern::Ignored, text).text("TZ", value).text("solution", solution),
-    )
+    is_missing(&LOCAL, &value).then(|| {
+        Notice::warning(Concern::Ignored, text).text("TZ", value).text("solution", solution)
+    })
+}
+
+/// Without zone files not even UTC is found, but the result is what that name asks for.
+fn is_missing(found: &TimeZone, name: &str) -> bool {
+    found.is_unknown() && !matches!(name.trim_start_matches(':'), "" | "UTC" | "Etc/UTC")
 }
 
 /// Appends the local time, followed by `Z` in UTC and by the offset as `+hhmm` elsewhere.
@@ -44,6 +48,13 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
+
+    #[test]
+    fn utc_is_never_a_missing_zone() {
+        let unknown = TimeZone::unknown();
+        assert!(!["", "UTC", ":UTC", "Etc/UTC"].iter().any(|name| is_missing(&unknown, name)));
+        assert!(is_missing(&unknown, "Europe/Berlin") && !is_missing(&TimeZone::UTC, "GMT0"));
+    }
 
     #[test]
     fn a_time_has_six_decimals_and_the_offset_that_its_zone_had_then() {
