@@ -181,7 +181,7 @@ fn impostors(found: &[MemberReport]) -> Vec<MemberId> {
         let is_unknown = !is_member && !one.removed.contains(&id) && one.has_quorum();
         is_member && !one.client_urls.contains_key(&id) || is_unknown
     };
-    // A report without the field `client_urls` says nothing about who has started.
+    // A report without any client URL says nothing about who has started.
     let reporting = || found.iter().filter(|one| !one.client_urls.is_empty());
     let started =
         found.iter().filter(|one| !one.has_quorum() && one.client_urls.contains_key(&one.member));

@@ -86,7 +86,7 @@ fn is_displaced(own: &MemberReport, others: &[Seen], by: &MemberReport) -> bool 
 
 /// Returns what a running member does about its rivals, if it has any that matter.
 pub(crate) fn judge(own: &MemberReport, others: &[Seen], callers: &[Seen]) -> Option<Review> {
-    // A report without the field `has_served` shows only the service.
+    // Only a member with `--auto-membership` sets `has_served`.
     let has_served = |it: &MemberReport| it.has_served || it.service == Service::Serving;
     let is_established = has_served(own) || colleagues(own, others).any(has_served);
     let callers =
