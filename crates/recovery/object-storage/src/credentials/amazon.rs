@@ -142,12 +142,13 @@ impl File {
         Some(File { path: given.or(usual)?, profile: profile.unwrap_or("default").to_owned() })
     }
 
-    /// Reads the profile, if it configures credentials in any way.
+    /// Reads the profile, if any of its settings is about credentials. A misspelled one counts, so
+    /// that another identity is not used in silence.
     fn read(&self) -> Result<Option<Profile>, SendError> {
-        const METHODS: [&str; 5] =
-            ["aws_access_key_id", "role_arn", "credential_process", "sso_session", "sso_start_url"];
+        const WORDS: [&str; 5] = ["credential", "key", "role", "sso", "token"];
+        let counts = |name: &String| WORDS.iter().any(|word| name.contains(word));
         let profile = profile::find(&read_file(&self.path)?, &self.profile);
-        Ok(profile.filter(|profile| METHODS.iter().any(|name| profile.contains_key(*name))))
+        Ok(profile.filter(|profile| profile.keys().any(counts)))
     }
 
     fn is_blank(&self) -> bool {

@@ -154,6 +154,7 @@ async fn a_file_hides_the_container_endpoint_only_if_its_profile_is_meant() {
         (&*other, &named[..], "has no profile none"),
         (&other, &[("HOME", "$DIR")], "has no profile default"),
         ("[default]\ncredential_process=hush\n", &variables, "are not supported"),
+        ("[default]\naws_access_key=hush\n", &variables, "must set aws_access_key_id"),
     ] {
         let refusal = cloud.refusal(&open(text, variables)).await;
         assert!(refusal.contains(why), "{refusal}");
