@@ -10,17 +10,18 @@ const MARK: &str = "\u{feff}";
 /// Decodes a text, and removes its byte order mark. The error never quotes the text.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let wide = |_| "invalid UTF-16: save the file as UTF-8".to_owned();
+    let nul = "found U+0000, as in UTF-16 without a byte order mark: save the file as UTF-8";
     let text = match bytes {
         [0xff, 0xfe, ..] => &String::from_utf16le(bytes).map_err(wide)?,
         [0xfe, 0xff, ..] => &String::from_utf16be(bytes).map_err(wide)?,
+        _ if bytes.contains(&0) => return Err(nul.to_owned()),
         _ => str::from_utf8(bytes).map_err(|error| {
             let line = 1 + bytes[..error.valid_up_to()].iter().filter(|b| **b == b'\n').count();
             format!("line {line}: invalid UTF-8: save the file as UTF-8")
         })?,
     };
     if text.contains('\0') {
-        let why = "found U+0000, as in UTF-16 without a byte order mark: save the file as UTF-8";
-        return Err(why.to_owned());
+        return Err(nul.to_owned());
     }
     Ok(text.trim_start_matches(MARK).to_owned())
 }
@@ -75,7 +76,7 @@ mod tests {
         for (bytes, cause) in [
             (&little[..], "UTF-16 without a byte order mark"),
             (&big, "UTF-16 without a byte order mark"),
-            (&utf_16(TEXT)[0], "line 1: invalid UTF-8"),
+            (&utf_16(TEXT)[0], "UTF-16 without a byte order mark"),
             // UTF-32 begins with the mark of UTF-16.
             (b"\xff\xfe\0\0p\0\0\0", "U+0000"),
             (b"\xff\xfep\0u", "invalid UTF-16"),

@@ -25,7 +25,8 @@ pub(super) fn read(
 ) -> Result<TxnRequest, Failure> {
     let mut script = Script { input, typed, prompt, lines: Vec::new(), at: 0, prompted: 0 };
     match script.transaction(Syntax::Exact) {
-        Err(_) => {
+        // Without a line, the input could not be read or decoded.
+        Err(_) if !script.lines.is_empty() => {
             script.at = 0;
             script.transaction(Syntax::Loose)
         }
@@ -186,6 +187,12 @@ mod tests {
         }
         let without_failure = read_as("mod(k)=0\n\nput k 'a\n\nb c'", false).unwrap();
         assert_eq!(without_failure, TxnRequest { failure: Vec::new(), ..expected });
+    }
+
+    #[test]
+    fn a_script_that_cannot_be_decoded_names_the_cause() {
+        let failure = read_as("\n\0p\0u\0t\0", false).unwrap_err();
+        assert!(failure.message.contains("UTF-16 without a byte order mark"), "{failure}");
     }
 
     #[test]
