@@ -51,7 +51,9 @@ impl Proxy {
         // This escapes an `@` in a password, which Go allows and the matcher does not.
         let url =
             Url::parse(&if given.contains("://") { given } else { format!("http://{given}") });
-        let url = url.ok().filter(|url| url.scheme() == "http").ok_or(InvalidProxy)?;
+        // After an unescaped slash or backslash, the user's name would be taken for the host.
+        let is_valid = |url: &Url| url.scheme() == "http" && !url.path().contains('@');
+        let url = url.ok().filter(is_valid).ok_or(InvalidProxy)?;
         Matcher::builder().all(url.as_str()).build_strict().map_err(|_| InvalidProxy)?;
         Ok(Some(Proxy { url, exceptions: variable("NO_PROXY").unwrap_or_default() }))
     }
@@ -185,7 +187,7 @@ mod tests {
     #[test]
     fn an_empty_variable_means_no_proxy_and_only_http_is_valid() {
         assert!(proxy(&[("HTTPS_PROXY", "")]).unwrap().is_none());
-        for url in ["socks5://a:secret@b", "https://b", "b:port", "http://"] {
+        for url in ["socks5://a:secret@b", "https://b", "b:port", "http://", r"http://dom\u:p@b"] {
             assert_eq!(proxy(&[("HTTPS_PROXY", url)]).err(), Some(InvalidProxy), "{url}");
         }
     }
