@@ -36,10 +36,17 @@ pub(crate) fn date(invocation: &Invocation<Parsed>) -> Parsed {
             return Err("more than one format was given".into());
         }
     }
-    let zone = if utc { TimeZone::UTC } else { TimeZone::try_system().unwrap_or(TimeZone::UTC) };
+    let zone = if utc { Ok(TimeZone::UTC) } else { TimeZone::try_system() };
+    let is_lost = zone.is_err() && std::env::var("TZ").is_ok_and(|name| !name.ends_with("UTC"));
+    let zone = zone.unwrap_or(TimeZone::UTC);
     let time = time.unwrap_or_else(Timestamp::now).to_zoned_datetime(zone);
     let line = render(format.unwrap_or(b"%a %b %e %T %Z %Y"), &time)?;
-    job(move || Ok(stdout().write_all(&line)?))
+    job(move || {
+        if is_lost {
+            eprintln!("date: using UTC, because the time zone in TZ was not found");
+        }
+        Ok(stdout().write_all(&line)?)
+    })
 }
 
 fn timestamp(word: &[u8]) -> Result<Timestamp, String> {
