@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use go_text::json::{self, Escapes};
 
 use super::notice::Severity;
-use super::timestamp::write_timestamp;
+use super::timestamp::{write_rfc3339, write_timestamp};
 
 /// Marks a string field whose remainder is a JSON list of strings. See [`crate::strings`].
 pub(crate) const LIST_MARK: char = '\u{1}';
@@ -16,6 +16,8 @@ pub(crate) const LIST_MARK: char = '\u{1}';
 pub(crate) enum Format {
     Json,
     Console,
+    /// The console format of etcdutl, whose times have whole seconds.
+    Utility,
 }
 
 impl Format {
@@ -98,7 +100,7 @@ impl Line {
         let mut out = String::with_capacity(160 + self.fields.len());
         match self.format {
             Format::Json => self.finish_json(&mut out, head),
-            Format::Console => self.finish_console(&mut out, head),
+            Format::Console | Format::Utility => self.finish_console(&mut out, head),
         }
         out.push('\n');
         out
@@ -128,7 +130,9 @@ impl Line {
     }
 
     fn finish_console(&self, out: &mut String, head: &Head<'_>) {
-        write_timestamp(out, head.at);
+        let write_time =
+            if self.format == Format::Utility { write_rfc3339 } else { write_timestamp };
+        write_time(out, head.at);
         out.push('\t');
         out.push_str(head.severity.name());
         if !head.logger.is_empty() {

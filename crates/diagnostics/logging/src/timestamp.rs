@@ -36,6 +36,13 @@ fn write_in(zone: &TimeZone, out: &mut String, now: SystemTime) {
     write!(out, "{}", time.strftime(format)).expect("writing to a String cannot fail");
 }
 
+/// Appends the local time in whole seconds, followed by `Z` or by the offset as `+hh:mm`.
+pub(crate) fn write_rfc3339(out: &mut String, now: SystemTime) {
+    let time = Timestamp::try_from(now).unwrap_or_default().to_zoned_datetime(LOCAL.clone());
+    let format = if time.offset().is_zero() { "%FT%TZ" } else { "%FT%T%:z" };
+    write!(out, "{}", time.strftime(format)).expect("writing to a String cannot fail");
+}
+
 /// Formats a time for the name of a rotated file: `2006-01-02T15-04-05.000`, in UTC or local time.
 pub(crate) fn for_file_name(now: SystemTime, local: bool) -> String {
     let zone = if local { LOCAL.clone() } else { TimeZone::UTC };

@@ -21,7 +21,7 @@ impl Notice {
 
     /// Prints the line as etcdutl does.
     pub fn print_console(&self) {
-        to_stderr(&self.line(Format::Console).finish(&self.head()));
+        to_stderr(&self.line(Format::Utility).finish(&self.head()));
     }
 }
 
@@ -47,5 +47,20 @@ impl<S: Subscriber> Layer<S> for ClientEvents {
         let at = SystemTime::now();
         let head = Head { severity, at, logger: "etcd-client", caller, message: &message };
         to_stderr(&line.finish(&head));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_of_etcdutl_has_whole_seconds_and_spaced_fields() {
+        let notice = Notice::info("added").plain("learner", false).text("path", "a");
+        let line = notice.line(Format::Utility).finish(&notice.head());
+        let (time, rest) = line.split_once('\t').unwrap();
+        assert!(time.parse::<jiff::Timestamp>().is_ok() && !time.contains('.'), "{time}");
+        assert!(rest.starts_with("info\tlogging/tool.rs:"), "{rest}");
+        assert!(rest.ends_with("\tadded\t{\"learner\": false, \"path\": \"a\"}\n"), "{rest}");
     }
 }
