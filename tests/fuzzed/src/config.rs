@@ -5,8 +5,9 @@
 
 use std::{ffi::OsString, io::Write};
 
-use config::{GoDuration, Url, UrlsMap, parse};
+use config::{GoDuration, Url, parse};
 use go_text::url::parse_addresses;
+use membership::InitialCluster;
 
 pub fn run(input: &[u8]) {
     let Some((&how, rest)) = input.split_first() else { return };
@@ -60,9 +61,9 @@ fn urls(text: &str) {
         let twice: Vec<String> = again.iter().map(ToString::to_string).collect();
         assert_eq!(shown, twice);
     }
-    if let Ok(map) = UrlsMap::parse(text) {
-        let joined = map.joined();
-        let again = UrlsMap::parse(&joined).expect("what is shown can be read");
-        assert_eq!(joined, again.joined());
+    if let Ok(map) = InitialCluster::parse(text) {
+        let joined = map.to_string();
+        let again = InitialCluster::parse(&joined).expect("what is shown can be read");
+        assert_eq!(joined, again.to_string());
     }
 }

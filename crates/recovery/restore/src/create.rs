@@ -9,7 +9,11 @@
 //! A new cluster begins with its members as entries 1 to n of term 1, and the database records that
 //! it has applied them.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+};
 
 use api::{
     etcdserverpb::AlarmMember,
@@ -53,10 +57,15 @@ pub fn cluster(
     let advertised = membership::urls::parse(peer_urls.split(','));
     let advertised = advertised.map_err(Error::other)?;
     let initial = InitialCluster::parse(initial_cluster).map_err(Error::other)?;
-    initial.verify_bootstrap(name, &advertised).map_err(Error::other)?;
-    let members = initial.members(token).map_err(Error::other)?;
-    let id = membership::cluster_id(members.iter().map(|member| member.id));
-    Ok(Membership::from_members(id, 0, members))
+    // No name is resolved, and a URL that one of the lists repeats is no difference.
+    let same = |these: &[String], those: &[String]| {
+        if BTreeSet::from_iter(these) == BTreeSet::from_iter(those) {
+            return Ok(());
+        }
+        membership::urls::same(these, those)
+    };
+    initial.verify_bootstrap(name, &advertised, same).map_err(Error::other)?;
+    Membership::from_initial_cluster(initial_cluster, token, 0).map_err(Error::other)
 }
 
 pub fn installation(cluster: &Membership) -> Installation {

@@ -8,11 +8,13 @@ use std::time::{Duration, Instant};
 
 use go_text::duration::GoDuration;
 use go_text::error;
-use go_text::quote::{quote, quote_list};
+use go_text::quote::quote;
+use go_text::url::BAD_SCHEME;
+use membership::{BootstrapError, InitialCluster, urls};
 
 use crate::Url;
 use crate::settings::{Config, DEFAULT_NAME};
-use crate::urls::{UrlList, UrlsMap};
+use crate::urls::UrlList;
 
 /// How long a start retries host names that do not resolve, in total.
 pub const RESOLVE_FOR: Duration = Duration::from_secs(30);
@@ -32,88 +34,37 @@ impl Retention {
     }
 }
 
-/// Why `--initial-cluster` does not fit this member. The texts are etcd's.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InitialClusterError {
-    #[error("error setting up initial cluster: {0}")]
-    Syntax(String),
-    #[error("couldn't find local name {} in the initial cluster configuration", quote(.0))]
-    NoLocalName(String),
-    /// The list has URLs for this member that it does not advertise.
-    #[error(
-        "--initial-cluster has {missing} but missing from \
-         --initial-advertise-peer-urls={advertised} ({why})"
-    )]
-    NotAdvertised { missing: String, advertised: String, why: String },
-    /// The member advertises URLs that the list does not have.
-    #[error(
-        "--initial-advertise-peer-urls has {extra} but missing from --initial-cluster={cluster}"
-    )]
-    NotListed { extra: String, cluster: String },
-    #[error("failed to resolve {advertised} to match --initial-cluster={cluster} ({why})")]
-    Unresolved { advertised: String, cluster: String, why: String },
-    #[error("initial cluster {0} has duplicate url")]
-    DuplicateUrl(String),
-}
-
 impl Config {
     /// Parses `--initial-cluster`, with etcd's error text.
-    pub fn initial_members(&self) -> Result<UrlsMap, InitialClusterError> {
-        UrlsMap::parse(&self.initial_cluster).map_err(InitialClusterError::Syntax)
+    pub fn initial_members(&self) -> Result<InitialCluster, BootstrapError> {
+        let invalid = |why| BootstrapError::Url(format!("error setting up initial cluster: {why}"));
+        let mut entries = self.initial_cluster.split(',');
+        if let Some(entry) = entries.find(|entry| !entry.is_empty() && !entry.contains('=')) {
+            // etcd takes the entry for a name, and complains only about its empty URL.
+            return Err(invalid(format!(
+                "{BAD_SCHEME}: (the entry {} has no \"=\"; write each entry as NAME=URL, as in \
+                 m1=http://10.0.0.1:2380, and separate the entries with commas)",
+                quote(entry)
+            )));
+        }
+        InitialCluster::parse(&self.initial_cluster).map_err(|error| invalid(error.to_string()))
     }
 
     /// Checks that `--initial-cluster` lists this member with its advertised URLs, and has no
     /// duplicate URL. Host names are resolved if the URLs differ as text.
-    pub fn verify_bootstrap(&self) -> Result<UrlsMap, InitialClusterError> {
-        let members = self.initial_members()?;
-        self.verify_advertised(self.require_local(&members)?)?;
-        verify_unique(&members)?;
-        Ok(members)
+    pub fn verify_bootstrap(&self) -> Result<(), BootstrapError> {
+        let advertised = self.initial_advertise_peer_urls.texts();
+        let deadline = Instant::now() + RESOLVE_FOR;
+        let same = |ours: &[String], theirs: &[String]| same_addresses(ours, theirs, deadline);
+        self.initial_members()?.verify_bootstrap(&self.name, &advertised, same)
     }
 
     /// Checks that `--initial-cluster` lists this member and has no duplicate URL. That is enough
     /// for joining, because the existing cluster knows the URLs.
-    pub fn verify_join(&self) -> Result<UrlsMap, InitialClusterError> {
+    pub fn verify_join(&self) -> Result<InitialCluster, BootstrapError> {
         let members = self.initial_members()?;
-        self.require_local(&members)?;
-        verify_unique(&members)?;
+        members.verify_join(&self.name)?;
         Ok(members)
-    }
-
-    fn require_local<'a>(&self, members: &'a UrlsMap) -> Result<&'a [Url], InitialClusterError> {
-        let own = members.0.get(&self.name).map(Vec::as_slice);
-        own.ok_or_else(|| InitialClusterError::NoLocalName(self.name.clone()))
-    }
-
-    fn verify_advertised(&self, in_cluster: &[Url]) -> Result<(), InitialClusterError> {
-        let mut advertised = self.initial_advertise_peer_urls.texts();
-        advertised.sort();
-        let in_cluster: Vec<String> = in_cluster.iter().map(Url::to_string).collect();
-        let Err(why) = same_addresses(&advertised, &in_cluster, Instant::now() + RESOLVE_FOR)
-        else {
-            return Ok(());
-        };
-
-        let own = |url: &&String| format!("{}={url}", self.name);
-        let missing: Vec<String> = in_cluster
-            .iter()
-            .filter(|url| !advertised.contains(url))
-            .map(|url| own(&url))
-            .collect();
-        if !missing.is_empty() {
-            let missing = missing.join(",");
-            let advertised = advertised.join(",");
-            return Err(InitialClusterError::NotAdvertised { missing, advertised, why });
-        }
-
-        let extra: Vec<&str> =
-            advertised.iter().filter(|url| !in_cluster.contains(url)).map(String::as_str).collect();
-        let cluster = advertised.iter().map(|url| own(&url)).collect::<Vec<_>>().join(",");
-        if !extra.is_empty() {
-            return Err(InitialClusterError::NotListed { extra: extra.join(","), cluster });
-        }
-
-        Err(InitialClusterError::Unresolved { advertised: advertised.join(","), cluster, why })
     }
 
     /// Parses `--auto-compaction-retention`, with etcd's error text. A plain number means hours, or
@@ -187,13 +138,6 @@ impl Config {
     }
 }
 
-fn verify_unique(members: &UrlsMap) -> Result<(), InitialClusterError> {
-    if members.urls().windows(2).any(|pair| pair[0] == pair[1]) {
-        return Err(InitialClusterError::DuplicateUrl(members.joined()));
-    }
-    Ok(())
-}
-
 fn adopt_host(advertised: &mut UrlList, default: &UrlList, listen: &UrlList, host: &str) -> bool {
     let Some(first) = listen.first() else { return false };
     if advertised.texts() != default.texts() || first.hostname() != "0.0.0.0" {
@@ -208,11 +152,8 @@ fn adopt_host(advertised: &mut UrlList, default: &UrlList, listen: &UrlList, hos
 /// Checks that two sorted lists of URLs refer to the same addresses, resolving host names if
 /// necessary. Failed lookups are retried until `deadline`. The error describes the difference.
 pub fn same_addresses(ours: &[String], theirs: &[String], deadline: Instant) -> Result<(), String> {
-    if ours.len() != theirs.len() {
-        return Err(format!("len({}) != len({})", quote_list(ours), quote_list(theirs)));
-    }
-    if ours == theirs {
-        return Ok(());
+    if ours.len() != theirs.len() || ours == theirs {
+        return urls::same(ours, theirs);
     }
     let resolve = |urls: &[String]| {
         let mut all =
@@ -220,12 +161,7 @@ pub fn same_addresses(ours: &[String], theirs: &[String], deadline: Instant) -> 
         all.sort();
         Ok::<_, String>(all)
     };
-    let ours = resolve(ours)?;
-    let theirs = resolve(theirs)?;
-    match ours.iter().zip(&theirs).find(|(our, their)| our != their) {
-        Some((our, their)) => Err(format!("resolved urls: {} != {}", quote(our), quote(their))),
-        None => Ok(()),
-    }
+    urls::same(&resolve(ours)?, &resolve(theirs)?)
 }
 
 fn resolve(text: &str, deadline: Instant) -> Result<String, String> {
@@ -324,7 +260,15 @@ mod tests {
             assert_eq!(result.expect_err(error).to_string(), error);
         }
         let result = config("a", "a=http://localhost:1", "http://localhost:1").verify_bootstrap();
-        assert_eq!(result.expect("consistent").joined(), "a=http://localhost:1");
+        assert_eq!(result, Ok(()));
+    }
+
+    #[test]
+    fn an_entry_without_an_equals_sign_is_named_after_etcds_text() {
+        let config = config("a", "a=http://a:1,bhttp://b:1", "http://a:1");
+        let error = config.initial_members().expect_err("no URL").to_string();
+        assert!(error.contains(": URL scheme must be http, https, unix, or unixs: "), "{error}");
+        assert!(error.contains("\"bhttp://b:1\"") && error.contains("NAME=URL"), "{error}");
     }
 
     #[test]

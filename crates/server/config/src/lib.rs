@@ -30,7 +30,7 @@ mod systemd;
 mod urls;
 mod validate;
 
-pub use bootstrap::{InitialClusterError, RESOLVE_FOR, Retention, same_addresses};
+pub use bootstrap::{RESOLVE_FOR, Retention, same_addresses};
 pub use gates::{FeatureGate, FeatureGates, GATES, Stage};
 pub use go_text::duration::GoDuration;
 pub use go_text::url::Url;
@@ -44,5 +44,5 @@ pub use settings::{
     MAX_SUGGESTED_QUOTA_BYTES, TlsConfig, TracingConfig,
 };
 pub use systemd::{notify_supervisor, time_span, watchdog_limit};
-pub use urls::{UrlList, UrlsMap};
+pub use urls::UrlList;
 pub use validate::check_autopilot_time;

@@ -1,12 +1,9 @@
-//! Lists of URLs, as in `--listen-client-urls`, `--cors` and `--initial-cluster`.
+//! Lists of URLs, as in `--listen-client-urls` and `--cors`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Deref;
 
-use go_text::{
-    quote::quote,
-    url::{BAD_SCHEME, parse_addresses},
-};
+use go_text::url::parse_addresses;
 
 use crate::Url;
 
@@ -94,50 +91,6 @@ impl Deref for UrlList {
     }
 }
 
-/// The members of an initial cluster, each with its sorted URLs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UrlsMap(pub BTreeMap<String, Vec<Url>>);
-
-impl UrlsMap {
-    /// Parses `name=url,name=url`. A name may be repeated to give it several URLs.
-    pub fn parse(text: &str) -> Result<UrlsMap, String> {
-        let mut texts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for item in text.split(',').filter(|item| !item.is_empty()) {
-            let Some((name, url)) = item.split_once('=') else {
-                // etcd takes the entry for a name, and complains only about its empty URL.
-                return Err(format!(
-                    "{BAD_SCHEME}: (the entry {} has no \"=\"; write each entry as NAME=URL, as in \
-                     m1=http://10.0.0.1:2380, and separate the entries with commas)",
-                    quote(item)
-                ));
-            };
-            texts.entry(name).or_default().push(url);
-        }
-        let mut members = BTreeMap::new();
-        for (name, urls) in texts {
-            members.insert(name.to_string(), parse_addresses(urls)?);
-        }
-        Ok(UrlsMap(members))
-    }
-
-    /// Returns the sorted URLs of all members.
-    pub fn urls(&self) -> Vec<String> {
-        let mut all: Vec<String> = self.0.values().flatten().map(Url::to_string).collect();
-        all.sort();
-        all
-    }
-
-    /// Formats the map as sorted `name=url` pairs.
-    pub fn joined(&self) -> String {
-        let pairs = |(name, urls): (&String, &Vec<Url>)| {
-            urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>()
-        };
-        let mut all: Vec<String> = self.0.iter().flat_map(pairs).collect();
-        all.sort();
-        all.join(",")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -187,19 +140,5 @@ mod tests {
         for (text, error) in cases {
             assert_eq!(parse_addresses(text.split(',')), Err(error.to_string()));
         }
-    }
-
-    #[test]
-    fn an_initial_cluster_groups_by_name() {
-        let map = UrlsMap::parse("b=http://b:2,a=http://a:1,,b=http://b:1").expect("valid");
-        assert_eq!(map.joined(), "a=http://a:1,b=http://b:1,b=http://b:2");
-        assert_eq!(map.urls(), ["http://a:1", "http://b:1", "http://b:2"]);
-    }
-
-    #[test]
-    fn an_entry_without_an_equals_sign_is_named_after_etcds_text() {
-        let error = UrlsMap::parse("a=http://a:1,bhttp://b:1").expect_err("no URL");
-        assert!(error.starts_with("URL scheme must be http, https, unix, or unixs: "), "{error}");
-        assert!(error.contains("\"bhttp://b:1\"") && error.contains("NAME=URL"), "{error}");
     }
 }

@@ -261,7 +261,7 @@ fn check_cluster(config: &Config) -> Result<(), String> {
         })?;
         let mut advertised = config.initial_advertise_peer_urls.texts();
         advertised.sort();
-        if !members.0[&config.name].iter().map(Url::to_string).eq(advertised) {
+        if members.urls_of(&config.name) != Some(&advertised) {
             return Err("--auto-membership needs --initial-cluster to list this member with \
                         exactly its --initial-advertise-peer-urls"
                 .to_string());

@@ -8,7 +8,8 @@ mod registry;
 mod srv;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use config::{Config, UrlsMap};
+use config::Config;
+use membership::InitialCluster;
 
 use crate::solution::Explained;
 
@@ -58,8 +59,7 @@ async fn discover_by_registry(config: &Config, peer_urls: &[String]) -> Result<F
 
     let cluster = joined.map_err(|error| anyhow!("failed to join discovery cluster ({error})"))?;
     tracing::info!(%cluster, "discovery joined cluster successfully");
-    let urls = UrlsMap::parse(&cluster).map_err(anyhow::Error::msg)?.urls();
-    if urls.windows(2).any(|pair| pair[0] == pair[1]) {
+    if InitialCluster::parse(&cluster)?.verify_unique_urls().is_err() {
         let error = format!("discovery cluster {cluster} has duplicate url");
         return Err(Explained::new(error, inspect::solutions::DUPLICATE_URL).into());
     }
@@ -83,10 +83,10 @@ async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found>
     }
 
     let cluster = found.members.join(",");
-    let by_name = UrlsMap::parse(&cluster)
+    let by_name = InitialCluster::parse(&cluster)
         .map_err(|error| anyhow!("error setting up initial cluster: {error}"))?;
     ensure!(
-        by_name.0.contains_key(name),
+        by_name.urls_of(name).is_some(),
         "error setting up initial cluster: cannot find local etcd member {name:?} in SRV records"
     );
 

@@ -3,9 +3,9 @@
 
 use std::io::ErrorKind::{AddrInUse, AddrNotAvailable, NotFound, PermissionDenied};
 
-use config::InitialClusterError;
 use inspect::solutions;
 use member_runtime::auth::TokenOptionsError;
+use membership::BootstrapError;
 
 /// An error that has no type of its own, with the solution that is known where it occurs.
 #[derive(Debug, thiserror::Error)]
@@ -66,14 +66,14 @@ pub(crate) fn of_system(error: &anyhow::Error) -> Option<&'static str> {
     BY_ERRNO.iter().find(|(errno, _)| is_cause(*errno)).map(|(_, solution)| *solution)
 }
 
-fn of_initial_cluster(error: &InitialClusterError) -> Option<&'static str> {
+fn of_initial_cluster(error: &BootstrapError) -> Option<&'static str> {
     Some(match error {
-        InitialClusterError::NoLocalName(_) => solutions::LOCAL_NAME,
-        InitialClusterError::NotAdvertised { .. } | InitialClusterError::NotListed { .. } => {
+        BootstrapError::NoLocalName(_) => solutions::LOCAL_NAME,
+        BootstrapError::NotAdvertised { .. } | BootstrapError::NotListed { .. } => {
             solutions::OWN_URLS
         }
-        InitialClusterError::DuplicateUrl(_) => solutions::DUPLICATE_URL,
-        InitialClusterError::Syntax(_) | InitialClusterError::Unresolved { .. } => return None,
+        BootstrapError::DuplicateUrl(_) => solutions::DUPLICATE_URL,
+        _ => return None,
     })
 }
 
@@ -98,7 +98,7 @@ mod tests {
     fn the_type_of_a_cause_selects_its_solution_and_its_text_does_not() {
         let cases = [
             (anyhow::Error::new(backend::Error::Locked("data".into())), solutions::LOCKED),
-            (InitialClusterError::DuplicateUrl("a=u,b=u".into()).into(), solutions::DUPLICATE_URL),
+            (BootstrapError::DuplicateUrl("a=u,b=u".into()).into(), solutions::DUPLICATE_URL),
             (TokenOptionsError::Options.into(), solutions::TOKEN_OPTIONS),
             (TokenOptionsError::KeyMismatch.into(), solutions::TOKEN_KEYS),
         ];

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use conditions::{Evidence, Topic, kinds};
-use config::{Config, GoDuration, Retention, UrlsMap};
+use config::{Config, GoDuration, Retention};
 use go_text::size;
 use logging::{Concern, Notice, Severity, strings};
 use member_runtime::status::MemberStatus;
@@ -16,7 +16,7 @@ pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
 
     // A member with data takes its membership from that data, and not from the flags.
     let is_new = !initialized || config.force_new_cluster();
-    let cluster = UrlsMap::parse(config.initial_cluster()).map(|cluster| cluster.joined());
+    let cluster = config.initial_members().map(|cluster| cluster.to_string());
     let cluster = cluster.ok().filter(|_| is_new).unwrap_or_default();
     let token = if is_new { config.initial_cluster_token().as_str() } else { "" };
 

@@ -1,10 +1,23 @@
 //! Converts a member's URLs to the form in which they are stored and hashed into IDs.
 
+use go_text::quote::{quote, quote_list};
+
 /// Validates a member's URLs, and returns them sorted and as Go prints them. The error is etcd's
 /// message.
 pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<String>, String> {
     let urls = go_text::url::parse_addresses(texts)?;
     Ok(urls.iter().map(ToString::to_string).collect())
+}
+
+/// Compares two sorted lists of URLs as text. The error describes the difference in etcd's words.
+pub fn same(these: &[String], those: &[String]) -> Result<(), String> {
+    if these.len() != those.len() {
+        return Err(format!("len({}) != len({})", quote_list(these), quote_list(those)));
+    }
+    match these.iter().zip(those).find(|(this, that)| this != that) {
+        Some((this, that)) => Err(format!("resolved urls: {} != {}", quote(this), quote(that))),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,8 @@ use client::{
     config::{Config as ClientConfig, Credentials},
     endpoint::Endpoint,
 };
-use config::{DiscoveryConfig, UrlsMap};
+use config::DiscoveryConfig;
+use membership::InitialCluster;
 use thiserror::Error;
 
 use crate::tls_setup::path;
@@ -95,7 +96,7 @@ impl Cluster {
         let first: Vec<&str> =
             self.members.iter().take(size).map(|member| member.urls.as_str()).collect();
         let text = first.join(",");
-        UrlsMap::parse(&text).map_err(|_| DiscoveryError::InvalidUrl)?;
+        InitialCluster::parse(&text).map_err(|_| DiscoveryError::InvalidUrl)?;
         Ok(text)
     }
 }

@@ -29,10 +29,11 @@ pub struct Setup {
 
 impl Setup {
     pub(crate) fn new(config: &Config) -> Setup {
-        let listed = config.initial_members().into_iter().flat_map(|members| members.0);
-        let listed = listed.map(|(name, urls)| {
-            let peer_urls = urls.iter().map(ToString::to_string).collect();
-            Member { name, peer_urls, ..Member::default() }
+        let initial = config.initial_members().unwrap_or_default();
+        let listed = initial.iter().map(|(name, urls)| Member {
+            name: name.to_owned(),
+            peer_urls: urls.to_vec(),
+            ..Member::default()
         });
 
         let absolute = |dir: &str| match std::path::absolute(Path::new(dir)) {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use go_text::quote::quote;
+
 use crate::{Member, Membership, cluster_id, member_id, urls};
 
 /// The peer URLs of each member name, from `name=url,name=url`.
@@ -13,7 +15,7 @@ pub struct InitialCluster(BTreeMap<String, Vec<String>>);
 pub enum BootstrapError {
     #[error("{0}")]
     Url(String),
-    #[error("couldn't find local name {0:?} in the initial cluster configuration")]
+    #[error("couldn't find local name {} in the initial cluster configuration", quote(.0))]
     NoLocalName(String),
     /// The list has URLs for this member that it does not advertise.
     #[error(
@@ -34,10 +36,10 @@ pub enum BootstrapError {
         /// The `name=url` pairs that would be correct.
         listed: String,
     },
+    #[error("failed to resolve {advertised} to match --initial-cluster={listed} ({reason})")]
+    Unresolved { advertised: String, listed: String, reason: String },
     #[error("initial cluster {0} has duplicate url")]
     DuplicateUrl(String),
-    #[error("initial cluster unset and no discovery endpoints found")]
-    Unset,
     #[error("member exists with identical ID {0}")]
     IdenticalId(api::ids::MemberId),
     #[error("member count is unequal")]
@@ -76,14 +78,16 @@ impl InitialCluster {
     }
 
     /// Checks that a member with this name and these advertised peer URLs can start a new cluster.
-    /// URLs are compared as strings, so the caller must compare resolved addresses.
+    /// `same` compares two sorted lists of URLs, and returns the difference as an error.
     pub fn verify_bootstrap(
         &self,
         name: &str,
         advertised: &[String],
+        same: impl Fn(&[String], &[String]) -> Result<(), String>,
     ) -> Result<(), BootstrapError> {
         let own = self.own_urls(name)?;
-        match_advertised(name, own, advertised)?;
+        let advertised = sorted(advertised);
+        same(&advertised, own).map_err(|reason| mismatch(name, own, &advertised, reason))?;
         self.verify_unique_urls()
     }
 
@@ -97,7 +101,7 @@ impl InitialCluster {
         self.urls_of(name).ok_or_else(|| BootstrapError::NoLocalName(name.to_owned()))
     }
 
-    fn verify_unique_urls(&self) -> Result<(), BootstrapError> {
+    pub fn verify_unique_urls(&self) -> Result<(), BootstrapError> {
         let mut seen = BTreeSet::new();
         if self.0.values().flatten().all(|url| seen.insert(url)) {
             return Ok(());
@@ -177,51 +181,25 @@ impl Membership {
     }
 }
 
-fn match_advertised(
-    name: &str,
-    own: &[String],
-    advertised: &[String],
-) -> Result<(), BootstrapError> {
-    let own = sorted(own);
-    let advertised = sorted(advertised);
-    if own == advertised {
-        return Ok(());
-    }
-
+/// Returns the error for a member whose `own` URLs in the list are not those that it advertises.
+fn mismatch(name: &str, own: &[String], advertised: &[String], reason: String) -> BootstrapError {
     let not_in = |these: &[String], those: &[String]| -> Vec<String> {
         these.iter().filter(|url| !those.contains(url)).cloned().collect()
     };
-    let missing = not_in(&own, &advertised);
+    let as_list = |urls: &[String]| pairs(name, urls).collect::<Vec<_>>().join(",");
+
+    let missing = not_in(own, advertised);
     if !missing.is_empty() {
-        return Err(BootstrapError::NotAdvertised {
-            missing: pairs(name, &missing).collect::<Vec<_>>().join(","),
-            advertised: advertised.join(","),
-            reason: difference(&advertised, &own),
-        });
+        let missing = as_list(&missing);
+        return BootstrapError::NotAdvertised { missing, advertised: advertised.join(","), reason };
     }
 
-    let missing = not_in(&advertised, &own);
-    if missing.is_empty() {
-        // The lists differ only in that one repeats a URL.
-        return Ok(());
+    let missing = not_in(advertised, own);
+    let listed = as_list(advertised);
+    if !missing.is_empty() {
+        return BootstrapError::NotListed { missing: missing.join(","), listed };
     }
-    Err(BootstrapError::NotListed {
-        missing: missing.join(","),
-        listed: pairs(name, &advertised).collect::<Vec<_>>().join(","),
-    })
-}
-
-/// Describes the difference between two sorted lists of URLs in etcd's words.
-fn difference(these: &[String], those: &[String]) -> String {
-    if these.len() != those.len() {
-        let quoted = |urls: &[String]| {
-            let each: Vec<String> = urls.iter().map(|url| format!("{url:?}")).collect();
-            each.join(" ")
-        };
-        return format!("len([{}]) != len([{}])", quoted(these), quoted(those));
-    }
-    let first = these.iter().zip(those).find(|(this, that)| this != that);
-    first.map_or(String::new(), |(this, that)| format!("resolved urls: {this:?} != {that:?}"))
+    BootstrapError::Unresolved { advertised: advertised.join(","), listed, reason }
 }
 
 fn pairs<'a>(name: &'a str, urls: &'a [String]) -> impl Iterator<Item = String> + 'a {

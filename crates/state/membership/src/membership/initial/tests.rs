@@ -1,10 +1,7 @@
 //! Tests parsing the initial cluster, its IDs and its errors.
 
 use super::*;
-
-fn same(these: &[String], those: &[String]) -> Result<(), String> {
-    if these == those { Ok(()) } else { Err(difference(these, those)) }
-}
+use crate::urls::same;
 
 fn cluster(text: &str) -> InitialCluster {
     InitialCluster::parse(text).unwrap()
@@ -23,7 +20,7 @@ fn names_may_repeat_and_print_sorted() {
 fn an_invalid_bootstrap_fails_with_etcds_messages() {
     let check = |text: &str, name: &str, advertised: &[&str]| {
         let advertised: Vec<String> = advertised.iter().map(ToString::to_string).collect();
-        cluster(text).verify_bootstrap(name, &advertised).map_err(|error| error.to_string())
+        cluster(text).verify_bootstrap(name, &advertised, same).map_err(|error| error.to_string())
     };
     assert_eq!(check("a=http://a:1,b=http://b:1", "a", &["http://a:1"]), Ok(()));
     assert_eq!(
@@ -41,6 +38,8 @@ fn an_invalid_bootstrap_fails_with_etcds_messages() {
         "--initial-advertise-peer-urls has http://a:2 but missing from \
          --initial-cluster=a=http://a:1,a=http://a:2"
     );
+    let repeated = check("a=http://a:1,a=http://a:1", "a", &["http://a:1"]).unwrap_err();
+    assert!(repeated.starts_with("failed to resolve http://a:1 to match "), "{repeated}");
     assert_eq!(
         check("a=http://a:1,b=http://a:1", "a", &["http://a:1"]).unwrap_err(),
         "initial cluster a=http://a:1,b=http://a:1 has duplicate url"
