@@ -230,7 +230,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Preface<S> {
     }
 }
 
-tls::pass_writes_on!(Preface.stream);
+tls::pass_writes_on!(Preface<S>.stream);
 
 /// Splits `host:port`, with Go's error texts.
 fn host_port(address: &str) -> Result<(&str, u16), ConnectError> {

@@ -124,7 +124,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityFilter<S> {
     }
 }
 
-pass_writes_on!(AuthorityFilter.inner);
+pass_writes_on!(AuthorityFilter<S>.inner);
 
 /// Finds the header blocks among the frames of a connection (RFC 9113, sections 4.3, 6.2 and 6.10).
 #[derive(Default)]

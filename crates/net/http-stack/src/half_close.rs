@@ -56,4 +56,4 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
     }
 }
 
-pass_writes_on!(HalfClose.stream);
+pass_writes_on!(HalfClose<S>.stream);

@@ -67,7 +67,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
     }
 }
 
-pass_writes_on!(Rewound.stream);
+pass_writes_on!(Rewound<S>.stream);
 
 #[cfg(test)]
 mod tests {

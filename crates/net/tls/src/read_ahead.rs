@@ -67,7 +67,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
     }
 }
 
-crate::pass_writes_on!(ReadAhead.socket);
+crate::pass_writes_on!(ReadAhead<S>.socket);
 
 #[cfg(test)]
 mod tests {

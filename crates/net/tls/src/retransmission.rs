@@ -9,7 +9,7 @@
 //! messages.
 
 use std::{
-    io::{self, IoSlice},
+    io,
     os::fd::{AsFd, AsRawFd as _},
     pin::Pin,
     sync::{
@@ -91,7 +91,7 @@ impl Tuned {
 
     /// Decides at the first write, and again at ever longer intervals, because a packet that is
     /// lost in the handshake makes a near end look distant.
-    fn before_write(&mut self) -> Pin<&mut Stream> {
+    fn tune(&mut self) {
         self.writes += 1;
         if self.writes.is_power_of_two()
             && let Socket::Tcp(socket) = self.stream.socket()
@@ -99,7 +99,6 @@ impl Tuned {
         {
             lower_minimum(socket, self.minimum);
         }
-        Pin::new(&mut self.stream)
     }
 }
 
@@ -113,35 +112,7 @@ impl AsyncRead for Tuned {
     }
 }
 
-impl AsyncWrite for Tuned {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.before_write().poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.before_write().poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
+crate::pass_writes_on!(Tuned.stream, before_write: tune);
 
 #[cfg(test)]
 mod tests {

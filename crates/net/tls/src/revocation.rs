@@ -1,7 +1,7 @@
 //! Ends the open connections of certificates that have been revoked.
 
 use std::{
-    io::{self, IoSlice},
+    io,
     pin::Pin,
     task::{Context, Poll},
 };
@@ -62,8 +62,8 @@ impl<S: Unpin> Revocable<S> {
         Revocable { stream, signal, is_revoked: false }
     }
 
-    /// Returns the stream unless it was revoked. A later revocation wakes the task.
-    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut S>> {
+    /// Fails if the certificate was revoked. A later revocation wakes the task.
+    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if let Some(signal) = &mut self.signal
             && let Poll::Ready(sent) = Pin::new(signal).poll(cx)
         {
@@ -74,46 +74,19 @@ impl<S: Unpin> Revocable<S> {
             let text = "the client's certificate has been revoked";
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, text));
         }
-        Ok(Pin::new(&mut self.stream))
+        Ok(())
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Revocable<S> {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.get_mut().check(cx)?.poll_read(cx, buf)
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Revocable<S> {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.get_mut().check(cx)?.poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.get_mut().check(cx)?.poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().check(cx)?.poll_flush(cx)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().check(cx)?.poll_shutdown(cx)
-    }
-}
+crate::pass_writes_on!(Revocable<S>.stream, guard: check);
