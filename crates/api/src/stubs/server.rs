@@ -17,7 +17,7 @@ use tonic::{
     },
     codegen::{Body as HttpBody, BoxFuture, Service, StdError, http, tokio_stream::Stream},
     metadata::GRPC_CONTENT_TYPE,
-    server::{Grpc, NamedService, ServerStreamingService, StreamingService, UnaryService},
+    server::{Grpc, NamedService},
 };
 
 use crate::error::{Error, is_nested_too_deeply};
@@ -249,51 +249,26 @@ impl<Q, A: Message> Encoder for Protobuf<Q, A> {
     }
 }
 
-/// Adapts a method to tonic's service traits.
+/// A method as a tower service, from which tonic derives its traits for each kind of call.
 struct Method<T, F> {
     service: Arc<T>,
     run: F,
 }
 
-impl<T, F, Q, A, R> UnaryService<Q> for Method<T, F>
+impl<T, F, Q, A, R> Service<Request<Q>> for Method<T, F>
 where
     F: Fn(Arc<T>, Request<Q>) -> R,
     R: Future<Output = Answer<A>>,
 {
-    type Response = A;
+    type Response = Response<A>;
+    type Error = Status;
     type Future = R;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
 
     fn call(&mut self, request: Request<Q>) -> R {
-        (self.run)(self.service.clone(), request)
-    }
-}
-
-impl<T, F, Q, A, S, R> ServerStreamingService<Q> for Method<T, F>
-where
-    F: Fn(Arc<T>, Request<Q>) -> R,
-    R: Future<Output = Answer<S>>,
-    S: Stream<Item = Result<A, Status>>,
-{
-    type Response = A;
-    type ResponseStream = S;
-    type Future = R;
-
-    fn call(&mut self, request: Request<Q>) -> R {
-        (self.run)(self.service.clone(), request)
-    }
-}
-
-impl<T, F, Q, A, S, R> StreamingService<Q> for Method<T, F>
-where
-    F: Fn(Arc<T>, Request<Streaming<Q>>) -> R,
-    R: Future<Output = Answer<S>>,
-    S: Stream<Item = Result<A, Status>>,
-{
-    type Response = A;
-    type ResponseStream = S;
-    type Future = R;
-
-    fn call(&mut self, request: Request<Streaming<Q>>) -> R {
         (self.run)(self.service.clone(), request)
     }
 }
