@@ -4,9 +4,13 @@ use api::error::CODE_NAMES;
 use tonic::{Code, Status};
 
 /// Why a call failed. Use [`Error::is`] to test for a specific error of etcd.
-#[derive(Clone, Debug, PartialEq, Eq)]
+///
+/// It is displayed as in etcd's Go client. A known etcd error is only its message, and any other
+/// status has the `rpc error:` prefix.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A gRPC status, from the server or for a failed connection.
+    #[error("{}", if self.etcd().is_some() { self.message() } else { self.rpc_text() })]
     Status {
         /// The gRPC code.
         code: Code,
@@ -14,19 +18,25 @@ pub enum Error {
         message: String,
     },
     /// The deadline expired. A write may still have been applied.
+    #[error("context deadline exceeded")]
     DeadlineExceeded {
         /// The error of the last connection attempt, if the client was not connected.
         connecting: Option<String>,
     },
     /// The call was canceled.
+    #[error("context canceled")]
     Canceled,
     /// The list of endpoints is empty.
+    #[error("etcdclient: no available endpoints")]
     NoEndpoints,
     /// The settings contradict each other or cannot be used.
+    #[error("{0}")]
     Config(String),
     /// The server refused or canceled a watch, for this reason.
+    #[error("{0}")]
     Refused(String),
     /// A session, lock or election could not continue.
+    #[error("{0}")]
     Recipe(&'static str),
 }
 
@@ -74,24 +84,6 @@ impl Error {
         format!("rpc error: code = {} desc = {}", code_name(self.code()), self.message())
     }
 }
-
-impl std::fmt::Display for Error {
-    /// Formats the error as etcd's Go client does. A known etcd error is only its message, and any
-    /// other status has the `rpc error:` prefix.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Error::Status { message, .. } if self.etcd().is_some() => f.write_str(message),
-            Error::Status { .. } => f.write_str(&self.rpc_text()),
-            Error::DeadlineExceeded { .. } => f.write_str("context deadline exceeded"),
-            Error::Canceled => f.write_str("context canceled"),
-            Error::NoEndpoints => f.write_str("etcdclient: no available endpoints"),
-            Error::Config(text) | Error::Refused(text) => f.write_str(text),
-            Error::Recipe(text) => f.write_str(text),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl From<Status> for Error {
     fn from(status: Status) -> Error {

@@ -1,12 +1,12 @@
 //! Parses numbers and booleans like Go's `strconv`, with the same errors.
 
-use std::fmt;
-
 use super::quote::quote;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NumberError {
+    #[error("invalid syntax")]
     Syntax,
+    #[error("value out of range")]
     Range,
 }
 
@@ -17,15 +17,6 @@ impl NumberError {
             NumberError::Syntax => "parse error",
             NumberError::Range => "value out of range",
         }
-    }
-}
-
-impl fmt::Display for NumberError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            NumberError::Syntax => "invalid syntax",
-            NumberError::Range => "value out of range",
-        })
     }
 }
 
