@@ -152,6 +152,5 @@ fn numbers(names: &[(String, u64)]) -> impl Iterator<Item = u32> {
 }
 
 fn unhex(digits: &str) -> Option<String> {
-    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    String::from_utf8((0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?).ok()
+    String::from_utf8(go_text::hex::decode(digits).ok()?).ok()
 }

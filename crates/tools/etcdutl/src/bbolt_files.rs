@@ -180,7 +180,9 @@ fn get(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), 
     };
     let key = match invocation.flags.text("parse-format") {
         "ascii-encoded" => key.clone(),
-        "hex" => from_hex(key).ok_or_else(|| Failure::error("the key is not valid hexadecimal"))?,
+        "hex" => {
+            hex::decode(key).map_err(|_| Failure::error("the key is not valid hexadecimal"))?
+        }
         other => return Err(Failure::error(format!("parseBytes: unsupported format: {other}"))),
     };
     let value = bucket_at(file, buckets)?.get(&key)?;
@@ -258,15 +260,6 @@ fn shown(bytes: &[u8], format: &str) -> Result<Vec<u8>, Failure> {
         }
         other => return Err(Failure::error(format!("formatBytes: unsupported format: {other}"))),
     })
-}
-
-fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
-    let pairs = text.chunks(2).map(|pair| match pair {
-        [high, low] => Some(digit(high)? * 16 + digit(low)?),
-        _ => None,
-    });
-    pairs.collect()
 }
 
 #[cfg(test)]

@@ -75,19 +75,6 @@ impl<'a> Fields<'a> {
     }
 
     fn varint(&mut self) -> Option<u64> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = *self.rest.split_off_first()?;
-            let bits = u64::from(byte & 0x7f);
-            // The tenth byte can hold only one more bit.
-            if shift == 63 && bits > 1 {
-                return None;
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        prost::encoding::decode_varint(&mut self.rest).ok()
     }
 }

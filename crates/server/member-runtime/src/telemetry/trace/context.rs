@@ -42,19 +42,9 @@ impl Parent {
 
 /// Decodes exactly `N` bytes from lower-case hexadecimal.
 fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    if text.len() != 2 * N {
-        return None;
-    }
     let mut bytes = [0; N];
-    for (byte, &[high, low]) in bytes.iter_mut().zip(text.as_bytes().as_chunks().0) {
-        *byte = digit(high)? << 4 | digit(low)?;
-    }
-    Some(bytes)
+    go_text::hex::decode_to_slice(text, &mut bytes).ok()?;
+    (!text.contains(char::is_uppercase)).then_some(bytes)
 }
 
 #[cfg(test)]
