@@ -171,6 +171,20 @@ fn has_host_and_port(host: &str) -> bool {
     }
 }
 
+/// Splits `host:port` like Go's `net.SplitHostPort`. An IPv6 address must be in brackets.
+pub fn split_host_port(address: &str) -> Option<(&str, &str)> {
+    let (host, port) = address.rsplit_once(':')?;
+    if let Some(inner) = host.strip_circumfix('[', ']') {
+        return Some((inner, port));
+    }
+    (!host.contains([':', '[', ']'])).then_some((host, port))
+}
+
+/// Formats `host:port`, with brackets around an IPv6 address.
+pub fn join_host_port(host: &str, port: impl fmt::Display) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 fn parse_main(raw: &str) -> Result<Url, String> {
     let mut shown = Parts::split(if raw == "*" { "%2A" } else { raw })?;
     let host = parse_host(&shown.scheme, &shown.host)?;
@@ -373,5 +387,16 @@ mod tests {
         let path = |text| Url::parse(text).expect("a valid URL").socket_path();
         assert_eq!(path("unix:///run/e.sock"), "/run/e.sock");
         assert_eq!(path("unix://localhost:2379"), "localhost:2379");
+    }
+
+    #[test]
+    fn addresses_are_split_and_joined() {
+        assert_eq!(split_host_port("a.b:1"), Some(("a.b", "1")));
+        assert_eq!(split_host_port("[::1]:1"), Some(("::1", "1")));
+        assert_eq!(split_host_port(":1"), Some(("", "1")));
+        assert_eq!(split_host_port("abc"), None);
+        assert_eq!(split_host_port("::1"), None);
+        assert_eq!(join_host_port("::1", 2), "[::1]:2");
+        assert_eq!(join_host_port("a", 2), "a:2");
     }
 }

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use go_text::url::join_host_port;
 use rustls::{
     ClientConfig,
     client::{Resumption, danger::ServerCertVerifier},
@@ -237,9 +238,7 @@ impl Inner {
 
     async fn dial(&self, host: &str, port: u16) -> Result<TcpStream, Error> {
         let deadline = Instant::now() + self.dial_timeout;
-        let address = || {
-            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-        };
+        let address = || join_host_port(host, port);
         let timed_out = || Error::DialTimeout(address());
         let failed = |error: LookupError| Error::Dial {
             address: address(),

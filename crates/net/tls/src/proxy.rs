@@ -2,6 +2,7 @@
 
 use std::io;
 
+use go_text::url::join_host_port;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use url::Url;
@@ -77,8 +78,7 @@ impl Proxy {
     pub fn tunnel_to(&self, host: &str, port: u16) -> Option<Tunnel> {
         let target = match host.trim_matches(['[', ']']) {
             "" => return None,
-            host if host.contains(':') => format!("[{host}]:{port}"),
-            host => format!("{host}:{port}"),
+            host => join_host_port(host, port),
         };
 
         // The matcher has the rules of curl. Go also allows `host:port`, `[::1]` and `*.domain`.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use go_text::duration::GoDuration;
 use go_text::error;
 use go_text::quote::quote;
-use go_text::url::BAD_SCHEME;
+use go_text::url::{BAD_SCHEME, join_host_port};
 use membership::{BootstrapError, InitialCluster, urls};
 
 use crate::Url;
@@ -144,8 +144,7 @@ fn adopt_host(advertised: &mut UrlList, default: &UrlList, listen: &UrlList, hos
         return false;
     }
     let scheme = advertised[0].scheme().to_string();
-    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    advertised.replace_first(Url::from_parts(&scheme, &format!("{host}:{}", first.port())));
+    advertised.replace_first(Url::from_parts(&scheme, &join_host_port(host, first.port())));
     true
 }
 

@@ -6,9 +6,12 @@
 
 mod pick;
 
-use std::{future::pending, io, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet, future::pending, io, net::IpAddr, pin::pin, sync::Arc, time::Duration,
+};
 
 use go_flags::flag::{Flag, Flags, Kind};
+use go_text::url::split_host_port;
 use pick::{Remote, Remotes};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
@@ -22,7 +25,6 @@ use tokio::{
 
 use crate::{
     discover::discover,
-    hosts,
     report::{ProxyError, notify_ready},
     stop::{self, Stop},
 };
@@ -106,7 +108,7 @@ fn parse_endpoints(endpoints: &[String]) -> Result<Vec<Remote>, ProxyError> {
             Some((_, rest)) => rest.split(['/', '?', '#']).next().unwrap_or(rest),
             None => endpoint,
         };
-        let (host, port) = hosts::split(address)
+        let (host, port) = split_host_port(address)
             .ok_or_else(|| ProxyError::Out(format!("error parsing endpoint {address:?}")))?;
         let host = if host.is_empty() { "localhost" } else { host };
         let digits = port.len() - port.trim_start_matches(|c: char| c.is_ascii_digit()).len();
@@ -117,14 +119,14 @@ fn parse_endpoints(endpoints: &[String]) -> Result<Vec<Remote>, ProxyError> {
 
 /// Rejects an endpoint that is the gateway itself, which would connect to itself in a loop.
 async fn check(listen: &str, remotes: &[Remote]) -> Result<(), ProxyError> {
-    let (host, port) = hosts::split(listen)
+    let (host, port) = split_host_port(listen)
         .ok_or_else(|| ProxyError::Out(format!("failed to validate listen address: {listen}\n")))?;
-    let own = hosts::look_up(host)
+    let own = look_up(host)
         .await
         .map_err(|_| ProxyError::Out(format!("failed to resolve listen host: {host}\n")))?;
     for remote in remotes {
         let target = &remote.record.target;
-        let theirs = hosts::look_up(target)
+        let theirs = look_up(target)
             .await
             .map_err(|_| ProxyError::Out(format!("failed to resolve endpoint host: {target}\n")))?;
         if remote.record.port.to_string() != port {
@@ -280,4 +282,12 @@ async fn monitor(remotes: Arc<Remotes>, retry: Duration) {
             });
         }
     }
+}
+
+async fn look_up(host: &str) -> io::Result<BTreeSet<IpAddr>> {
+    if host.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "no such host"));
+    }
+    let found = tokio::net::lookup_host((host, 0)).await?;
+    Ok(found.map(|address| address.ip()).collect())
 }

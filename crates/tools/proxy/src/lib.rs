@@ -9,7 +9,6 @@ mod discover;
 mod flags;
 mod gateway;
 mod grpc;
-mod hosts;
 mod report;
 mod stop;
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use config::Config;
+use go_text::url::split_host_port;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use http_stack::{INVALID_AUTHORITY, reply::go_error};
 use tonic::body::Body;
@@ -110,11 +111,7 @@ fn host_name<B>(request: &Request<B>) -> &str {
     let given = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     let authority = request.uri().authority().map(|authority| authority.as_str());
     let host = authority.or(given).unwrap_or_default();
-    match host.rsplit_once(':') {
-        Some((name, _)) if name.starts_with('[') && name.ends_with(']') => &name[1..name.len() - 1],
-        Some((name, _)) if !name.contains(':') && !name.contains(']') => name,
-        _ => host,
-    }
+    split_host_port(host).map_or(host, |(name, _)| name)
 }
 
 fn unknown_host(host: &str) -> String {

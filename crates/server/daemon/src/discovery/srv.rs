@@ -1,14 +1,11 @@
 //! Discovery through DNS. The SRV records of a domain list the members, and this member recognizes
 //! its own record by its address.
 
-use std::{
-    collections::HashMap,
-    io,
-    net::{IpAddr, SocketAddr},
-};
+use std::{collections::HashMap, io, net::SocketAddr};
 
 use client::dns::{Resolver, SrvRecord};
 use config::Url;
+use go_text::url::join_host_port;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Found {
@@ -70,7 +67,7 @@ async fn members_of(
     let records = resolver.srv(service, domain).await.map_err(wrapped)?;
     let mut resolved = Vec::new();
     for record in records {
-        let address = resolve(&host_port(&record.target, record.port)).await;
+        let address = resolve(&join_host_port(&record.target, record.port)).await;
         resolved.push((record, address));
     }
     name_members(scheme, service, name, &own, resolved).map_err(wrapped)
@@ -108,7 +105,7 @@ fn name_members(
             }
         };
 
-        let host = host_port(&record.target, record.port);
+        let host = join_host_port(&record.target, record.port);
         match advertised.filter(|url| url.scheme() != scheme) {
             Some(url) => {
                 last = Some(format!(
@@ -123,14 +120,6 @@ fn name_members(
     match last {
         Some(error) if members.is_empty() => Err(error),
         _ => Ok(members),
-    }
-}
-
-/// Formats a host and a port for a URL.
-fn host_port(host: &str, port: u16) -> String {
-    match host.parse() {
-        Ok(IpAddr::V6(address)) => format!("[{address}]:{port}"),
-        _ => format!("{host}:{port}"),
     }
 }
 
@@ -207,11 +196,5 @@ mod tests {
         let error = name("http", "http://1:2", vec![unknown("x.example.com")]).unwrap_err();
         assert_eq!(error, "lookup x.example.com: no such host");
         assert_eq!(name("http", "http://1:2", Vec::new()), Ok(Vec::new()));
-    }
-
-    #[test]
-    fn ipv6_addresses_are_bracketed() {
-        assert_eq!(host_port("a.example.com", 1), "a.example.com:1");
-        assert_eq!(host_port("::1", 1), "[::1]:1");
     }
 }

@@ -7,9 +7,8 @@ use std::sync::{
 };
 
 use client::dns::SrvRecord;
+use go_text::url::join_host_port;
 use rand::RngExt;
-
-use crate::hosts;
 
 /// If some members have a weight, one connection in this many goes to a member without one.
 const WEIGHTLESS: u32 = 100;
@@ -24,7 +23,7 @@ pub(crate) struct Remote {
 
 impl Remote {
     pub(crate) fn new(record: SrvRecord) -> Remote {
-        let address = hosts::join(&record.target, record.port);
+        let address = join_host_port(&record.target, record.port);
         Remote { record, address, active: AtomicBool::new(true) }
     }
 

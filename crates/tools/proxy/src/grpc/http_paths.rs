@@ -9,13 +9,13 @@ use client::{
     endpoint::{Address, Endpoint, Security},
     kv::get,
 };
+use go_text::url::split_host_port;
 use http::{Method, Request, Response, StatusCode, header};
 use http_stack::reply::{go_error, method_not_allowed, reply};
 use rand::seq::IndexedRandom as _;
 use tonic::body::Body;
 
 use super::{caller::Caller, upstream::Upstream};
-use crate::hosts;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ pub(crate) async fn member_metrics(
 
 async fn scrape(connector: &tls::Connector, endpoint: &Endpoint, encrypted: bool) -> Option<Bytes> {
     let Address::Tcp(address) = &endpoint.address else { return None };
-    let (host, port) = hosts::split(address)?;
+    let (host, port) = split_host_port(address)?;
     let scheme = match endpoint.security {
         Security::Required => tls::Scheme::Tls,
         Security::Optional if encrypted => tls::Scheme::Tls,

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use go_text::url::split_host_port;
 use tls::{Acceptor, ClientOptions, Connector, ServerOptions, self_signed};
 
 use super::options::{Files, Options};
-use crate::{flags::non_empty, hosts, report::ProxyError};
+use crate::{flags::non_empty, report::ProxyError};
 
 /// The TLS configuration of the proxy's listener.
 pub(crate) struct ServerTls {
@@ -62,7 +63,7 @@ impl ServerTls {
 
 /// Generates or reuses the self-signed certificate of `--auto-tls`.
 fn generated(options: &Options) -> Result<Files, ProxyError> {
-    let host = hosts::split(&options.listen_addr).map_or("", |(host, _)| host).to_owned();
+    let host = split_host_port(&options.listen_addr).map_or("", |(host, _)| host).to_owned();
     let directory = options.data_dir.join("fixtures").join("proxy");
     let files =
         self_signed::open(&directory, &[host], options.validity_years).map_err(ProxyError::of)?;
