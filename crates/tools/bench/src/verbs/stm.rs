@@ -8,13 +8,14 @@ use crate::{
     args::load::{Isolation, StmArgs},
     grpc::{CallError, Channel, Keep, Method, framed},
     load::{Fleet, KeyPicker, KeySpace, Load, Order, Run, Values},
-    verbs::txn::{put, unchanged},
+    verbs::txn::put,
 };
 use anyhow::{Result, ensure};
 use api::etcdserverpb::{
     Compare, RangeRequest, RangeResponse, TxnRequest, TxnResponse, compare::CompareResult,
 };
 use bytes::Bytes;
+use client::kv::written_at;
 use prost::Message;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use std::{cell::RefCell, rc::Rc};
@@ -154,12 +155,12 @@ fn commit(isolation: Isolation, keys: &[Bytes], seen: &Seen, value: Option<&Byte
     let mut compares = Vec::new();
     if isolation != Isolation::ReadCommitted {
         let reads = keys.iter().zip(&seen.changed);
-        compares.extend(reads.map(|(key, changed)| unchanged(key.clone(), *changed)));
+        compares.extend(reads.map(|(key, changed)| written_at(key.clone(), *changed)));
     }
     if isolation == Isolation::SerializableSnapshot && value.is_some() {
         compares.extend(keys.iter().map(|key| Compare {
             result: CompareResult::Less.into(),
-            ..unchanged(key.clone(), seen.first + 1)
+            ..written_at(key.clone(), seen.first + 1)
         }));
     }
 

@@ -8,12 +8,11 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use api::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
-    compare::{CompareResult, CompareTarget, TargetUnion},
-    request_op::Request,
-    response_op::Response,
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
+    request_op::Request, response_op::Response,
 };
 use bytes::{Bytes, BytesMut};
+use client::kv::written_at;
 use prost::Message as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
@@ -31,17 +30,6 @@ pub(super) fn put_with_lease(key: Bytes, value: Bytes, lease: i64) -> RequestOp 
 pub(super) fn delete(key: Bytes, range_end: Bytes) -> RequestOp {
     let delete = DeleteRangeRequest { key, range_end, prev_kv: false };
     RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
-}
-
-/// Returns the comparison of a key's `mod_revision` with `revision`, which is 0 for an absent key.
-pub(super) fn unchanged(key: Bytes, revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Mod.into(),
-        key,
-        target_union: Some(TargetUnion::ModRevision(revision)),
-        ..Compare::default()
-    }
 }
 
 /// Returns a read. An empty `range_end` selects one key.
@@ -114,7 +102,7 @@ impl Requests for Updates {
         let ticket = picker.pick();
         let key = space.key(ticket);
         let txn = TxnRequest {
-            compare: vec![unchanged(key.clone(), self.seen[ticket as usize])],
+            compare: vec![written_at(key.clone(), self.seen[ticket as usize])],
             success: vec![put(key.clone(), values.next())],
             failure: vec![range(key, Bytes::new())],
         };

@@ -8,13 +8,14 @@
 use crate::{
     grpc::{CallError, Method, framed},
     load::Pods,
-    verbs::txn::{delete, put_with_lease, range, unchanged},
+    verbs::txn::{delete, put_with_lease, range},
 };
 use api::etcdserverpb::{
     Compare, LeaseGrantRequest, LeaseGrantResponse, RangeRequest, RangeResponse, RequestOp,
     StatusRequest, TxnRequest, TxnResponse,
 };
 use bytes::Bytes;
+use client::kv::written_at;
 use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::SmallRng};
 use std::collections::VecDeque;
 
@@ -199,7 +200,7 @@ impl Mix {
 
     /// Returns a transaction that creates `count` objects.
     pub(super) fn create(&mut self, resource: usize, count: u64) -> Request {
-        self.create_if(vec![unchanged(key(resource, self.created), 0)], resource, count)
+        self.create_if(vec![written_at(key(resource, self.created), 0)], resource, count)
     }
 
     /// Returns a transaction that creates `count` objects if `compare` holds. Without comparisons,
@@ -327,7 +328,7 @@ impl Mix {
 /// Returns a transaction that does `write` if `key` has `revision`, and gets the key otherwise.
 fn guarded(key: Bytes, revision: i64, write: RequestOp) -> Bytes {
     framed(&TxnRequest {
-        compare: vec![unchanged(key.clone(), revision)],
+        compare: vec![written_at(key.clone(), revision)],
         success: vec![write],
         failure: vec![range(key, Bytes::new())],
     })

@@ -6,6 +6,7 @@ use crate::{
     compare::workloads::verb,
     load::{KeyPicker, Order},
 };
+use api::etcdserverpb::compare::TargetUnion;
 use api::{
     etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp},
     kv::KeyValue,
