@@ -40,8 +40,8 @@ pub use lists::AuditFilters;
 pub use parse::{Exit, Parsed, parse, start};
 pub use reference::flags_page;
 pub use settings::{
-    AuditConfig, Config, DEFAULT_NAME, DEFAULT_QUOTA_BYTES, DiscoveryConfig, LogConfig,
-    MAX_SUGGESTED_QUOTA_BYTES, TlsConfig, TracingConfig,
+    AuditConfig, Config, DEFAULT_NAME, DEFAULT_QUOTA_BYTES, DiscoveryConfig, LogConfig, TlsConfig,
+    TracingConfig,
 };
 pub use systemd::{notify_supervisor, time_span, watchdog_limit};
 pub use urls::UrlList;

@@ -14,8 +14,6 @@ pub use crate::flags::Config;
 
 /// The quota when `--quota-backend-bytes` is 0: 2 GiB.
 pub const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// The quota above which etcd warns: 8 GiB.
-pub const MAX_SUGGESTED_QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 pub const DEFAULT_NAME: &str = "default";
 
 pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
