@@ -13,8 +13,8 @@ fn load_with_warnings(file: &[u8]) -> Result<(Config, Vec<String>), FlagError> {
     read(file, &mut config, &mut notices)?;
     let line = |notice: &Notice| {
         let fields = notice.fields.iter().map(|(name, value)| match value {
-            logging::Value::Text(text) => format!(" {name}={text}"),
-            other => format!(" {name}={other:?}").replace("Number(", "").replace(')', ""),
+            logging::Value::Text(text) | logging::Value::Plain(text) => format!(" {name}={text}"),
+            other => format!(" {name}={other:?}"),
         });
         format!("{}{}", notice.message, fields.collect::<String>())
     };
