@@ -25,7 +25,7 @@ pub(super) fn find(text: &str, wanted: &str) -> Option<Profile> {
                 found.get_or_insert_with(Profile::new);
             }
         } else if inside
-            && let Some((name, value)) = line.split_once('=')
+            && let Some((name, value)) = line.split_once(['=', ':'])
             && let Some(profile) = &mut found
         {
             profile.insert(name.trim().to_lowercase(), plain(value).to_owned());

@@ -195,6 +195,7 @@ async fn a_profile_may_be_written_in_any_usual_style() {
         "[p]\n  aws_access_key_id = id\t# \"old\"\n  aws_secret_access_key = hush\n",
         "[p]\naws_access_key_id = \"id\"\naws_secret_access_key = 'hush'\n",
         "a=b\n[o]\nregion: eu-1\n[p] old\naws_access_key_id=id\naws_secret_access_key=hush\n",
+        "[p]\naws_access_key_id: id\naws_secret_access_key: hush=\n",
         "[p]\naws_access_key_id = 'id' ; it's old\naws_secret_access_key = hush\n",
     ] {
         cloud.write("keys", text);
