@@ -33,7 +33,7 @@ use crate::{
 };
 use access::Access;
 
-/// How often credentials files are read again, and how often a failed renewal is repeated.
+/// How often credentials files are read again, and the least pause after a failed renewal.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long before their expiry credentials are renewed.
 const RENEW_BEFORE: Duration = Duration::from_mins(5);
@@ -114,8 +114,9 @@ impl<S: Source> CredentialProvider for Keys<S> {
             let source = Box::new(SendError::Keys(failure.to_string()));
             return Err(object_store::Error::Generic { store: "keys", source });
         };
-        let again = now + INTERVAL;
-        old.renew = old.end.map_or(again, |end| end.min(again));
+        // Operations wait for each attempt, so few are made while much time is left.
+        let pause = |end: Instant| ((end - now) / 10).clamp(INTERVAL, RENEW_BEFORE).min(end - now);
+        old.renew = now + old.end.map_or(INTERVAL, pause);
         Ok(old.keys.clone())
     }
 }

@@ -256,6 +256,14 @@ async fn credentials_for_a_day_are_renewed_after_an_hour() {
     chain.issue(&cloud, 2, 86_400);
     skip(Duration::from_mins(61)).await;
     chain.expect(&cloud, &bucket, 2).await;
+
+    // With most of the day left, a failed renewal is not repeated for minutes.
+    cloud.service.page(chain.request, "hush, this is no token");
+    skip(Duration::from_mins(61)).await;
+    chain.expect(&cloud, &bucket, 2).await;
+    skip(Duration::from_mins(4)).await;
+    cloud.expect(&bucket, " hush-2\n").await;
+    assert_eq!(cloud.service.take_transcript(), "");
 }
 
 #[tokio::test]
