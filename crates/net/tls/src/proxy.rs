@@ -5,7 +5,7 @@ use std::io;
 use go_text::url::join_host_port;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use url::Url;
+use url::{Position, Url};
 
 use crate::{Connector, Error, Scheme, Socket, Stream};
 
@@ -53,7 +53,8 @@ impl Proxy {
         let url =
             Url::parse(&if given.contains("://") { given } else { format!("http://{given}") });
         // After an unescaped slash or backslash, the user's name would be taken for the host.
-        let is_valid = |url: &Url| url.scheme() == "http" && !url.path().contains('@');
+        let is_valid =
+            |url: &Url| url.scheme() == "http" && !url[Position::BeforePath..].contains('@');
         let url = url.ok().filter(is_valid).ok_or(InvalidProxy)?;
         Matcher::builder().all(url.as_str()).build_strict().map_err(|_| InvalidProxy)?;
         Ok(Some(Proxy { url, exceptions: variable("NO_PROXY").unwrap_or_default() }))
@@ -187,7 +188,9 @@ mod tests {
     #[test]
     fn an_empty_variable_means_no_proxy_and_only_http_is_valid() {
         assert!(proxy(&[("HTTPS_PROXY", "")]).unwrap().is_none());
-        for url in ["socks5://a:secret@b", "https://b", "b:port", "http://", r"http://dom\u:p@b"] {
+        for url in
+            ["socks5://a:secret@b", "https://b", "b:port", "http://", r"dom\u:p@b", r"dom\u:p#1@b"]
+        {
             assert_eq!(proxy(&[("HTTPS_PROXY", url)]).err(), Some(InvalidProxy), "{url}");
         }
     }
