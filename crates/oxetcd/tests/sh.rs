@@ -122,6 +122,15 @@ fn date_agrees_with_the_system() {
     assert!((before..=after).contains(&output.trim().parse().unwrap()), "{output}");
 }
 
+#[test]
+fn date_warns_of_a_zone_that_it_does_not_find() {
+    let directory = tempfile::tempdir().unwrap();
+    for (zone, warns) in [("No/Such_Zone", true), ("UTC", false)] {
+        let (output, errors, code) = run(sh(directory.path()), &format!("TZ={zone} date +%Z"));
+        assert_eq!((&*output, errors.contains("not found"), code), ("UTC\n", warns, 0), "{errors}");
+    }
+}
+
 /// Commands that cannot run here, each with a part of its error message.
 const UNAVAILABLE: &[(&str, &str)] = &[
     ("jq .", "jq: not found"),
