@@ -77,7 +77,7 @@ mod tests {
         replace(&OsFs, &path, b"old").unwrap();
         for step in [Operation::Open, Operation::Write, Operation::Sync, Operation::Rename] {
             let faulty = FaultFs::new(Arc::new(OsFs));
-            faulty.fail(step, 0, Fault::Error(libc::ENOSPC));
+            faulty.fail(step, 1, Fault::Error(libc::ENOSPC));
             let error = replace(&faulty, &path, b"new").unwrap_err();
             assert_eq!(error.kind(), ErrorKind::StorageFull, "{step:?}");
             assert_eq!(fs::read(&path).unwrap(), b"old");
