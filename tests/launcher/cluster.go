@@ -28,6 +28,8 @@ type Cluster struct {
 	Members []*Member
 	// ClientConfig has the settings with which AwaitService connects.
 	ClientConfig clientv3.Config
+	// KeyType is that of the certificates of UseTLS.
+	KeyType KeyType
 }
 
 // NewCluster creates the directory, and does not start the members.
@@ -57,7 +59,7 @@ func (c *Cluster) AddFlags(flags ...string) {
 
 // UseTLS makes clients and peers use mutual TLS, with the files of Certify. It must precede Found.
 func (c *Cluster) UseTLS(commonName string) {
-	flags, config := Certify(c.Dir, commonName)
+	flags, config := c.KeyType.Certify(c.Dir, commonName)
 	c.AddFlags(flags...)
 	c.ClientConfig.TLS = config
 	for _, m := range c.Members {

@@ -70,6 +70,9 @@ func (p *Process) Running() bool {
 	}
 }
 
+// Wait returns when the process has exited.
+func (p *Process) Wait() { <-p.exited }
+
 // ExitState may be called once the process has exited.
 func (p *Process) ExitState() *os.ProcessState { return p.command.ProcessState }
 

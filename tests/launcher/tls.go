@@ -3,9 +3,11 @@
 package launcher
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -18,16 +20,27 @@ import (
 	"oxetcd/tests/launcher/step"
 )
 
+// A KeyType is the algorithm of a CA's key, and of those that it issues.
+type KeyType int
+
+const (
+	ECDSA KeyType = iota
+	RSA
+)
+
 // A CA issues certificates that are valid for a year.
 type CA struct {
 	File        string
 	certificate *x509.Certificate
-	key         *ecdsa.PrivateKey
+	key         crypto.Signer
+	keyType     KeyType
 }
 
 // NewCA writes the CA's certificate to stem.crt.
-func NewCA(stem string) CA {
-	ca := CA{File: stem + ".crt", key: newKey(), certificate: &x509.Certificate{
+func NewCA(stem string) CA { return ECDSA.newCA(stem) }
+
+func (k KeyType) newCA(stem string) CA {
+	ca := CA{File: stem + ".crt", key: k.newKey(), keyType: k, certificate: &x509.Certificate{
 		Subject:   pkix.Name{CommonName: filepath.Base(stem)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
@@ -47,7 +60,7 @@ func (ca CA) Template(commonName string, dnsNames ...string) *x509.Certificate {
 
 // Issue writes stem.crt and stem.key, and returns the settings of a client that uses them.
 func (ca CA) Issue(stem string, template *x509.Certificate) *tls.Config {
-	key := newKey()
+	key := ca.keyType.newKey()
 	ca.sign(stem+".crt", template, key)
 	writePEM(stem+".key", "PRIVATE KEY", step.Must(x509.MarshalPKCS8PrivateKey(key)))
 
@@ -56,11 +69,16 @@ func (ca CA) Issue(stem string, template *x509.Certificate) *tls.Config {
 	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{step.Must(tls.LoadX509KeyPair(stem+".crt", stem+".key"))}}
 }
 
-func (ca CA) sign(path string, template *x509.Certificate, key *ecdsa.PrivateKey) {
+func (ca CA) sign(path string, template *x509.Certificate, key crypto.Signer) {
 	writePEM(path, "CERTIFICATE", step.Must(x509.CreateCertificate(rand.Reader, template, ca.certificate, key.Public(), ca.key)))
 }
 
-func newKey() *ecdsa.PrivateKey { return step.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
+func (k KeyType) newKey() crypto.Signer {
+	if k == RSA {
+		return step.Must(rsa.GenerateKey(rand.Reader, 2048))
+	}
+	return step.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+}
 
 func writePEM(path, kind string, der []byte) {
 	step.Check(os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
@@ -69,7 +87,12 @@ func writePEM(path, kind string, der []byte) {
 // Certify writes a CA and one certificate for everyone, as ca.crt, member.crt and member.key. It
 // returns the members' flags and the clients' settings.
 func Certify(dir, commonName string, dnsNames ...string) (flags []string, config *tls.Config) {
-	ca := NewCA(filepath.Join(dir, "ca"))
+	return ECDSA.Certify(dir, commonName, dnsNames...)
+}
+
+// Certify is like the function of that name, with keys of this type.
+func (k KeyType) Certify(dir, commonName string, dnsNames ...string) (flags []string, config *tls.Config) {
+	ca := k.newCA(filepath.Join(dir, "ca"))
 	stem := filepath.Join(dir, "member")
 	return TLSFlags(ca.File, stem+".crt", stem+".key"), ca.Issue(stem, ca.Template(commonName, dnsNames...))
 }

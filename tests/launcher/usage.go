@@ -5,6 +5,7 @@ package launcher
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -21,6 +22,26 @@ func (p *Process) CPU() time.Duration {
 	err := unix.ClockGettime(clock, &used)
 	step.Require(err == nil, "failed to read the CPU time of the process, which may have exited: %v", err)
 	return time.Duration(used.Nano())
+}
+
+// StaysIdle watches the process for 50 ms, and reports whether it has had no work.
+func (p *Process) StaysIdle() bool {
+	const window = 50 * time.Millisecond
+	before := p.CPU()
+	time.Sleep(window)
+	return p.CPU()-before < window/20 && !p.hasBusyThread()
+}
+
+// hasBusyThread also finds the threads that use no CPU time because they wait for a core or the disk.
+func (p *Process) hasBusyThread() bool {
+	for _, path := range step.Must(filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.PID()))) {
+		// The thread may have ended.
+		stat, _ := os.ReadFile(path)
+		if strings.Contains(string(stat), ") R ") || strings.Contains(string(stat), ") D ") {
+			return true
+		}
+	}
+	return false
 }
 
 // PrivateBytes returns the resident memory that no file backs, or 0 if the process has exited.

@@ -4,10 +4,6 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"oxetcd/tests/launcher/step"
@@ -48,26 +44,7 @@ var atRest = operation{"at rest", linear, func(m *member) []reading {
 }}
 
 // settle waits for the background work that earlier requests have caused.
-func (m *member) settle() {
-	const window = 50 * time.Millisecond
-	m.await("the member to become idle", func() bool {
-		before := m.CPU()
-		time.Sleep(window)
-		return m.CPU()-before < window/20 && !m.hasBusyThread()
-	})
-}
-
-// hasBusyThread also finds the threads that use no CPU time because they wait for a core or the disk.
-func (m *member) hasBusyThread() bool {
-	for _, path := range step.Must(filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", m.PID()))) {
-		// The thread may have ended.
-		stat, _ := os.ReadFile(path)
-		if strings.Contains(string(stat), ") R ") || strings.Contains(string(stat), ") D ") {
-			return true
-		}
-	}
-	return false
-}
+func (m *member) settle() { m.await("the member to become idle", m.StaysIdle) }
 
 // during calls sample again and again while the work runs, and once more after it.
 func during(pause time.Duration, sample, work func()) {
