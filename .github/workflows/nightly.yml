@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, sweep, torture, upgrade, runbooks, drills, kubeadm, chart, failures, distance, crowd, growth, disks, upstream, limits, kernels, large, clients, libraries, examples, patroni, soak, fuzz, advisories, release]
+        part: [sim, mutants, sweep, torture, upgrade, runbooks, drills, kubeadm, chart, failures, distance, crowd, growth, breadth, disks, upstream, limits, kernels, large, clients, libraries, examples, patroni, soak, fuzz, advisories, release]
     # This is the container of ci.yml.
     container:
       image: rust:1.95.0-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
@@ -31,7 +31,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - if: contains(fromJSON('["torture", "runbooks", "drills", "failures", "distance", "crowd", "growth", "disks", "upstream", "large", "clients", "libraries", "examples", "patroni"]'), matrix.part)
+      - if: contains(fromJSON('["torture", "runbooks", "drills", "failures", "distance", "crowd", "growth", "breadth", "disks", "upstream", "large", "clients", "libraries", "examples", "patroni"]'), matrix.part)
         uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: 1.27.5

@@ -62,14 +62,18 @@ def draw(chart: Chart, footer: str) -> str:
                 f'<rect class="{bar.server}" x="{left:.0f}" y="{y - 11}" width="{length:.1f}" height="13"/>',
                 text(left + length + 5, y, bar.text),
             ]
+    return frame(chart.title, parts, footer, WIDTH, y)
 
+
+def frame(title: str, parts: list[str], footer: str, width: int, y: int, style: str = "") -> str:
+    """Puts the parts, whose last line is at y, on a card."""
     y += LINE + 9
     height = y + MARGIN
     lines = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}">',
-        f"<title>{escape(chart.title)}</title>",
-        f"<style>{STYLE}</style>",
-        f'<rect class="card" x="0.5" y="0.5" width="{WIDTH - 1}" height="{height - 1}" rx="6"/>',
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}">',
+        f"<title>{escape(title)}</title>",
+        f"<style>{STYLE}{style}</style>",
+        f'<rect class="card" x="0.5" y="0.5" width="{width - 1}" height="{height - 1}" rx="6"/>',
         *parts,
         text(MARGIN, y, footer, "note"),
         "</svg>\n",

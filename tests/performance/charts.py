@@ -1,9 +1,11 @@
 """Chooses the figures that each chart of the performance page shows."""
 
 import re
+import statistics
 
 from bars import Bar, Chart, draw
-from results import BadResults, common_stamp, row
+from ratios import draw_ratios
+from results import BadResults, all_rows, common_stamp, row
 
 SERVERS = ("oxetcd", "etcd")
 
@@ -120,13 +122,31 @@ def growth(text: str) -> Chart:
 CHARTS = {"cost": cost, "failures": failures, "disks": disks, "distance": distance, "growth": growth}
 
 
-def draw_all(sections: dict[str, str]) -> dict[str, str]:
-    """Returns the SVG of each chart by its file name."""
+# This section has a stamp of its own, so that it can be measured without the others.
+BREADTH = "breadth"
+
+
+def draw_breadth(text: str) -> str:
+    ratios = {cells["Case"]: number(cells["Ratio"].rpartition("→")[2]) for cells in all_rows(text) if "Ratio" in cells}
+    if not ratios:
+        raise BadResults(f"{BREADTH} has no ratios")
+
+    median = statistics.median(ratios.values())
+    note = f"{len(ratios)} comparisons at their larger size, with a median of {median:.2f}. Lower is better."
+    return draw_ratios("CPU time as a share of etcd's", note, ratios, footer_of({BREADTH: text}))
+
+
+def footer_of(sections: dict[str, str]) -> str:
     stamp = common_stamp(sections)
     footer = " and ".join(f"{server} {stamp[server].partition(', SHA-256')[0]}" for server in SERVERS)
-    footer = re.sub(r", commit (\S+)", r" (\1)", footer)
+    return re.sub(r", commit (\S+)", r" (\1)", footer)
 
-    files = {}
+
+def draw_all(sections: dict[str, str]) -> dict[str, str]:
+    """Returns the SVG of each chart by its file name."""
+    footer = footer_of({name: text for name, text in sections.items() if name != BREADTH})
+
+    files = {f"{BREADTH}.svg": draw_breadth(sections[BREADTH])} if BREADTH in sections else {}
     for name, chart in CHARTS.items():
         try:
             files[f"{name}.svg"] = draw(chart(sections[name]), footer)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import network
 import results
-from charts import CHARTS, draw_all
+from charts import BREADTH, CHARTS, draw_all
 from results import BadResults
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -54,6 +54,19 @@ def measure(commands: list[str], oxetcd: str, etcd: str, output: Path) -> None:
     output.write_text(f"{stamp}\n\n```sh\n{script}\n```\n\n{text}\n{PASSED}", encoding="utf-8")
 
 
+def tabulate_breadth(oxetcd: str, etcd: str, raw: Path, output: Path) -> None:
+    """Writes the output of the breadth benchmark from its readings, and measures nothing."""
+    # No case matches this expression.
+    flags = ["-oxetcd", oxetcd, "-run", "^$", "-raw", str(raw)]
+    tables = subprocess.check_output(["go", "run", ".", *flags], cwd=ROOT / "tests/performance/breadth", encoding="utf-8")
+
+    stamp = results.stamp(oxetcd, etcd)
+    if results.digest(oxetcd) not in tables:
+        raise BadResults(f"{raw} has no readings of {oxetcd}")
+    output.parent.mkdir(parents=True, exist_ok=True)
+    output.write_text(f"{stamp}\n{tables}{PASSED}", encoding="utf-8")
+
+
 def read_section(output: Path) -> str:
     text = output.read_text(encoding="utf-8")
     if not text.endswith(PASSED):
@@ -65,7 +78,7 @@ def publish(outputs: list[Path], data: Path) -> None:
     """Replaces the sections after which the outputs are named. It writes nothing unless all fit together."""
     sections = results.decode(data.read_text(encoding="utf-8")) if data.exists() else {}
     sections |= {output.stem: read_section(output) for output in outputs}
-    if sorted(sections) != SECTIONS:
+    if sorted(sections.keys() - {BREADTH}) != SECTIONS:
         raise BadResults(f"expected the sections {SECTIONS}, but found {sorted(sections)}")
     files = draw_all(sections) | {data.name: results.encode(sections)}
 
@@ -84,6 +97,8 @@ def main() -> None:
     verbs.add_parser("stamp", parents=[servers], help="print the lines that identify the binaries and this machine")
     measuring = verbs.add_parser("measure", parents=[servers], help="write target/bench/SECTION.md, which needs root")
     measuring.add_argument("--only", nargs="+", choices=COMMANDS, default=list(COMMANDS))
+    tabulating = verbs.add_parser(BREADTH, parents=[servers], help="import the readings of that benchmark's -raw")
+    tabulating.add_argument("raw", type=lambda path: Path(path).resolve(strict=True))
     importing = verbs.add_parser("import", help="put outputs into the data file, and draw the charts from it")
     importing.add_argument("outputs", nargs="*", type=Path, metavar="SECTION.md")
     arguments = parser.parse_args()
@@ -94,6 +109,10 @@ def main() -> None:
         network.isolate()
         for name in arguments.only:
             measure(COMMANDS[name], arguments.oxetcd, arguments.etcd, OUTPUTS / f"{name}.md")
+    elif arguments.verb == BREADTH:
+        output = OUTPUTS / f"{BREADTH}.md"
+        tabulate_breadth(arguments.oxetcd, arguments.etcd, arguments.raw, output)
+        publish([output], DATA)
     else:
         publish(arguments.outputs, DATA)
 

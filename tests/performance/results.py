@@ -25,13 +25,16 @@ class BadResults(Exception):
     """The results cannot be published."""
 
 
+def digest(binary: str) -> str:
+    return hashlib.sha256(Path(binary).read_bytes()).hexdigest()[:12]
+
+
 def identify(binary: str) -> str:
     printed = subprocess.check_output(["etcd", "--version"], executable=binary, text=True)
-    digest = hashlib.sha256(Path(binary).read_bytes()).hexdigest()[:12]
     if ours := re.search(r"Git SHA: (\S+).*\(oxetcd ([^,]+),", printed, re.DOTALL):
-        return f"{ours[2]}, commit {ours[1]}, SHA-256 {digest}"
+        return f"{ours[2]}, commit {ours[1]}, SHA-256 {digest(binary)}"
     if theirs := re.match(r"etcd Version: (\S+)", printed):
-        return f"{theirs[1]}, SHA-256 {digest}"
+        return f"{theirs[1]}, SHA-256 {digest(binary)}"
     raise BadResults(f"{binary} is neither oxetcd nor etcd")
 
 
@@ -118,14 +121,17 @@ def decode(data: str) -> dict[str, str]:
     return {name: text.strip() for name, _, text in parts}
 
 
-def row(text: str, wanted: Row) -> Row:
-    """Returns the one row of a section's tables that has the wanted cells."""
+def all_rows(text: str) -> list[Row]:
     rows: list[Row] = []
     for table in re.findall(r"(?:^\|.*\n?)+", text, re.MULTILINE):
         titles, *lines = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines())
         rows += (dict(zip(titles, cells)) for cells in lines[1:])
+    return rows
 
-    found = [cells for cells in rows if wanted.items() <= cells.items()]
+
+def row(text: str, wanted: Row) -> Row:
+    """Returns the one row of a section's tables that has the wanted cells."""
+    found = [cells for cells in all_rows(text) if wanted.items() <= cells.items()]
     if len(found) != 1:
         raise BadResults(f"expected one row with {wanted}, but found {len(found)}")
     return found[0]

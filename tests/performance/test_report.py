@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import results
 from bars import Bar, Chart, draw
-from charts import by_server, draw_all, number
+from charts import BREADTH, by_server, draw_all, draw_breadth, number
 from report import DATA, PASSED, ROOT, SECTIONS, measure, publish
 from results import BadResults
 
@@ -49,16 +49,24 @@ class Bars(unittest.TestCase):
             _card, *lengths = (float(shape.attrib["width"]) for shape in svg.findall("{*}rect"))
             self.assertEqual([round(length / max(lengths), 2) for length in lengths], shares)
 
+    def test_ratios_are_those_of_the_larger_size_and_the_highest_comes_first(self) -> None:
+        table = "| Case | Ratio |\n|---|--:|\n| a | 0.9→0.25 |\n| b | 0.5 |\n| c | 1→5 |\n\n| Other |\n|---|\n| d |"
+        svg = ElementTree.fromstring(draw_breadth(STAMP + table))
+        _card, *lengths = (float(shape.attrib["width"]) for shape in svg.findall("{*}rect"))
+        self.assertEqual([round(length / lengths[1], 2) for length in lengths], [2.5, 1, 0.5])
+        self.assertIn("→ 5.00", [text.text for text in svg.findall("{*}text")])
+
 
 class Published(unittest.TestCase):
     def test_the_charts_are_drawn_from_the_data_file(self) -> None:
         sections = results.decode(DATA.read_text(encoding="utf-8"))
         charts = {chart.name: chart.read_text(encoding="utf-8") for chart in DATA.parent.glob("*.svg")}
-        self.assertEqual(sorted(sections), SECTIONS)
+        self.assertEqual(sorted(sections.keys() - {BREADTH}), SECTIONS)
         self.assertEqual(charts, draw_all(sections))
 
     def test_the_page_and_the_readme_name_the_measured_commit(self) -> None:
-        stamp = results.common_stamp(results.decode(DATA.read_text(encoding="utf-8")))
+        sections = results.decode(DATA.read_text(encoding="utf-8"))
+        stamp = results.common_stamp({name: sections[name] for name in SECTIONS})
         commit = stamp["oxetcd"].split(", ")[1].removeprefix("commit ")
         for page in ("README.md", "docs/reference/performance.md"):
             self.assertIn(commit, (ROOT / page).read_text(encoding="utf-8"), page)
@@ -100,6 +108,16 @@ class Files(unittest.TestCase):
             self.output.write_text(output + PASSED)
             self.assertRaisesRegex(BadResults, message, publish, [self.output], data)
             self.assertEqual(data.read_text(), before)
+
+    def test_breadth_may_be_from_another_binary_than_the_other_sections(self) -> None:
+        data = self.directory / "results.md"
+        data.write_text(DATA.read_text(encoding="utf-8"), encoding="utf-8")
+        output = self.directory / f"{BREADTH}.md"
+        output.write_text(STAMP + "\n| Case | Ratio |\n|---|--:|\n| a | 0.5 |\n" + PASSED)
+
+        publish([output], data)
+        self.assertIn("(abc)", data.with_name("breadth.svg").read_text(encoding="utf-8"))
+        self.assertNotIn("(abc)", data.with_name("cost.svg").read_text(encoding="utf-8"))
 
     def test_results_of_another_congestion_control_are_refused(self) -> None:
         sections = {}
