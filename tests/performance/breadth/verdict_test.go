@@ -1,3 +1,5 @@
+// Tests of the verdict, the tables and the selection of cases.
+
 package main
 
 import (
