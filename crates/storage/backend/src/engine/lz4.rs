@@ -4,7 +4,7 @@
 //! dictionary, `lz4/vocabulary.txt`. The dictionary is fixed. A trained one would retain parts of
 //! deleted secrets, and losing it would lose every value.
 
-use std::{ffi::c_int, sync::LazyLock};
+use std::{cell::Cell, ffi::c_int, sync::LazyLock};
 
 use bytes::BufMut;
 use lzzzz::lz4;
@@ -12,6 +12,15 @@ use lzzzz::lz4;
 const LENGTH_BYTES: usize = 4;
 /// LZ4's highest compression ratio.
 const EXPANSION_MAX: usize = 255;
+/// A value up to this length is decompressed in the thread's [`WINDOW`].
+const SHORT_BYTES: usize = 16 << 10;
+/// LZ4 leaves its fast loop this far before the end of its buffer.
+const SLACK_BYTES: usize = 64;
+/// A longer value gains nothing from the dictionary, because no match reaches further back.
+const LONG_BYTES: usize = 64 << 10;
+/// The steps in which LZ4 looks for the next match in a long value. Together with leaving out the
+/// dictionary, this saves a third of the time.
+const LONG_ACCELERATION: i32 = 4;
 
 /// The dictionary is part of backend format 4, and must never change.
 static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -26,6 +35,12 @@ static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     }
     bytes
 });
+
+thread_local! {
+    /// The dictionary, followed by space for a short value. LZ4 is a third faster if both are
+    /// adjacent. It is empty before the first use, and during one.
+    static WINDOW: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// LZ4's hash tables, which are reused between values.
 pub(super) struct Compressor {
@@ -46,6 +61,10 @@ impl Compressor {
     pub(super) fn compress(&mut self, value: &[u8], out: &mut Vec<u8>) -> Option<()> {
         out.clear();
         out.extend(i32::try_from(value.len()).ok()?.to_le_bytes());
+        if value.len() > LONG_BYTES {
+            return lz4::compress_to_vec(value, out, LONG_ACCELERATION).ok().map(drop);
+        }
+
         // Resets the stream, because each value must be decompressible on its own.
         self.work.attach_dict(None);
         self.work.attach_dict(Some(&mut self.dictionary));
@@ -73,16 +92,38 @@ pub(super) fn with_length(compressed: &[u8], length: usize) -> Option<Vec<u8>> {
 }
 
 /// Returns `None` if the input is not the output of [`Compressor::compress`].
-pub(super) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
     let mut value = Vec::with_capacity(length(compressed)?);
     append_decompressed(compressed, &mut value)?;
     Some(value)
 }
 
-/// Works like `decompress`, but appends the value to `out`, which must have reserved its
+/// Works like [`decompress`], but only lends the value.
+pub(super) fn with_decompressed<T>(compressed: &[u8], read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    let length = length(compressed)?;
+    if length > SHORT_BYTES {
+        return Some(read(&decompress(compressed)?));
+    }
+
+    let mut window = WINDOW.take();
+    if window.is_empty() {
+        window = [&DICTIONARY[..], &[0; SHORT_BYTES + SLACK_BYTES]].concat();
+    }
+    let (dictionary, value) = window.split_at_mut(DICTIONARY.len());
+    let found = lz4::decompress_with_dict(&compressed[LENGTH_BYTES..], value, dictionary);
+    let result = (found.ok() == Some(length)).then(|| read(&value[..length]));
+    WINDOW.set(window);
+    result
+}
+
+/// Works like [`decompress`], but appends the value to `out`, which must have reserved its
 /// [`length`]. After a failure, `out` is unchanged.
 pub(crate) fn append_decompressed(compressed: &[u8], out: &mut impl BufMut) -> Option<()> {
     let length = length(compressed)?;
+    if length <= SHORT_BYTES {
+        return with_decompressed(compressed, |value| out.put_slice(value));
+    }
+
     let block = &compressed[LENGTH_BYTES..];
     let [block_bytes, capacity, dictionary_bytes] =
         [block.len(), length, DICTIONARY.len()].map(|bytes| c_int::try_from(bytes).ok());
@@ -139,6 +180,25 @@ mod tests {
         let mut out = Vec::new();
         Compressor::new().compress(value, &mut out).unwrap();
         assert!(out.len() < value.len() / 2, "{}", out.len());
+    }
+
+    #[test]
+    fn values_around_each_limit_are_restored_even_while_another_is_lent() {
+        let mut compressor = Compressor::new();
+        let mut compress = |value: &[u8]| {
+            let mut out = Vec::new();
+            compressor.compress(value, &mut out).unwrap();
+            out
+        };
+        let outer = compress(&DICTIONARY[100..900]);
+        for length in [0, 1, SHORT_BYTES, SHORT_BYTES + 1, LONG_BYTES, LONG_BYTES + 1] {
+            let value = Vec::from_iter(DICTIONARY.iter().copied().cycle().take(length));
+            let lent = with_decompressed(&outer, |lent| {
+                assert_eq!(decompress(&compress(&value)).unwrap(), value);
+                lent.to_vec()
+            });
+            assert_eq!(lent.unwrap(), DICTIONARY[100..900]);
+        }
     }
 
     /// Generates values of dictionary phrases, random bytes and repetitions. Some exceed LZ4's 64
