@@ -184,7 +184,8 @@ impl Kept {
             any: false,
             found: Runs::default(),
             left: Runs::default(),
-            rest: Some(Bounds::all()),
+            // Before the first compaction, there is nothing to select.
+            rest: (compacted > 0).then(Bounds::all),
         }
     }
 
