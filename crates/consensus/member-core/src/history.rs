@@ -51,8 +51,10 @@ impl History for StoreHistory<'_> {
         max_revisions: usize,
         max_bytes: usize,
         is_watched: &dyn Fn(&[u8]) -> bool,
+        with_prev: bool,
     ) -> Result<Vec<Changes>, HistoryError> {
-        let events = self.store.watched_events(from, max_revisions, max_bytes, is_watched);
+        let events =
+            self.store.watched_events(from, max_revisions, max_bytes, is_watched, with_prev);
         events.map_err(|error| self.error(error))
     }
 
@@ -68,10 +70,14 @@ impl History for StoreHistory<'_> {
         self.store.first_uncached(revisions)
     }
 
-    fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError> {
-        match self.store.value(at) {
-            Ok(value) => Ok(value),
-            Err(ReadError::Compacted | ReadError::Future) => Ok(None),
+    fn values(
+        &self,
+        at: &[Revision],
+        max_bytes: usize,
+    ) -> Result<Vec<Option<RawKeyValue>>, HistoryError> {
+        match self.store.values(at, max_bytes) {
+            Ok(values) => Ok(values),
+            Err(ReadError::Compacted | ReadError::Future) => Ok(vec![None]),
             Err(ReadError::Storage(error)) if error.is_corruption() => {
                 Err(self.error(ReadError::Storage(error)))
             }

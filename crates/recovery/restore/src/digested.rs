@@ -96,10 +96,6 @@ impl ReadTx for DigestedRead<'_> {
         self.view.get(bucket, key)
     }
 
-    fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Error> {
-        self.view.length(bucket, key)
-    }
-
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         self.view.scan(bucket, from, visit)
     }

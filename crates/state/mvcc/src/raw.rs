@@ -16,8 +16,15 @@ pub(crate) struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    /// Encodes the message with one allocation.
+    /// Encodes the message. Spare capacity would stay in memory as long as the ring holds it.
     pub(crate) fn encode(&self) -> RawKeyValue {
+        let mut out = Vec::with_capacity(self.encoded_len());
+        self.put(&mut out);
+        RawKeyValue(out.into())
+    }
+
+    #[inline]
+    pub(crate) fn encoded_len(&self) -> usize {
         let key = self.key.len();
         let value = self.value.len();
         let numbers = [
@@ -28,34 +35,41 @@ impl Parts<'_> {
             value as i64,
             self.lease,
         ];
-        // Each field has a one-byte tag. Spare capacity would stay in memory as long as the ring
-        // holds the value.
-        let heads: usize =
-            numbers.iter().map(|number| 1 + encoded_len_varint(*number as u64)).sum();
-        let mut out = Vec::with_capacity(heads + key + value);
-        put_bytes(1, self.key, &mut out);
-        put_number(2, self.create_revision, &mut out);
-        put_number(3, self.mod_revision, &mut out);
-        put_number(4, self.version, &mut out);
-        put_bytes(5, self.value, &mut out);
-        put_number(6, self.lease, &mut out);
-        RawKeyValue(out.into())
+        // Each field has a one-byte tag.
+        let heads = numbers.iter().filter(|number| **number != 0);
+        heads.map(|number| 1 + encoded_len_varint(*number as u64)).sum::<usize>() + key + value
+    }
+
+    #[inline]
+    pub(crate) fn put(&self, out: &mut impl BufMut) {
+        put_bytes(1, self.key, out);
+        put_number(2, self.create_revision, out);
+        put_number(3, self.mod_revision, out);
+        put_number(4, self.version, out);
+        put_bytes(5, self.value, out);
+        put_number(6, self.lease, out);
     }
 }
 
-fn put_number(tag: u32, value: i64, out: &mut Vec<u8>) {
+#[inline]
+fn put_number(tag: u32, value: i64, out: &mut impl BufMut) {
     if value != 0 {
-        encode_key(tag, WireType::Varint, out);
-        encode_varint(value as u64, out);
+        put_head(tag, WireType::Varint, value as u64, out);
     }
 }
 
-fn put_bytes(tag: u32, bytes: &[u8], out: &mut Vec<u8>) {
+#[inline]
+fn put_bytes(tag: u32, bytes: &[u8], out: &mut impl BufMut) {
     if !bytes.is_empty() {
-        encode_key(tag, WireType::LengthDelimited, out);
-        encode_varint(bytes.len() as u64, out);
+        put_head(tag, WireType::LengthDelimited, bytes.len() as u64, out);
         out.put_slice(bytes);
     }
+}
+
+#[inline]
+fn put_head(tag: u32, kind: WireType, number: u64, out: &mut impl BufMut) {
+    encode_key(tag, kind, out);
+    encode_varint(number, out);
 }
 
 /// Returns the key of an encoded key-value without copying it, or `None` if the message is
@@ -128,6 +142,7 @@ mod tests {
                 };
                 let raw = parts.encode();
                 assert_eq!(raw, message.to_raw());
+                assert_eq!(parts.encoded_len(), raw.0.len());
                 assert_eq!(super::key(&raw).unwrap(), key);
                 assert_eq!(key_of_encoded(&raw, key.len()), key);
                 assert_eq!(key_and_value_bytes(&raw), key.len() + value.len());

@@ -196,7 +196,11 @@ impl Recent {
 
 /// Returns the value that one of a transaction's events put at `revision`.
 pub(crate) fn value_in(events: &[Event], revision: Revision) -> Option<RawKeyValue> {
-    let event = &events[events.binary_search_by_key(&revision, |event| event.revision).ok()?];
+    // The sub revision is the position, unless the transaction has unlisted deletions.
+    let event = match events.get(revision.sub as usize) {
+        Some(event) if event.revision == revision => event,
+        _ => &events[events.binary_search_by_key(&revision, |event| event.revision).ok()?],
+    };
     (event.kind == EventKind::Put).then(|| event.kv.clone())
 }
 

@@ -228,7 +228,7 @@ impl Pair {
             .collect();
         assert_eq!(got, expected);
         for (meta, kv) in metas.iter().zip(within) {
-            let value = self.member.store.value(meta.modified).unwrap();
+            let value = self.member.store.values(&[meta.modified], 0).unwrap().remove(0);
             assert_eq!(value.unwrap().decode().unwrap(), kv);
         }
     }
@@ -255,7 +255,7 @@ impl Pair {
         let is_wanted = |it: &&Event| is_watched(&it.key) || it.kind == EventKind::Delete;
 
         let all = store.events(from, revisions, bytes).unwrap();
-        let watched = store.watched_events(from, revisions, bytes, &is_watched).unwrap();
+        let watched = store.watched_events(from, revisions, bytes, &is_watched, true).unwrap();
         assert_eq!(all.len(), watched.len());
         for (all, watched) in all.iter().zip(&watched) {
             assert_eq!(all.revision, watched.revision);

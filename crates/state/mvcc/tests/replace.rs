@@ -86,7 +86,8 @@ fn readers_wait_for_the_index_swap() {
                 let store = store.clone();
                 readers.push(std::thread::spawn(move || {
                     let range = store.range(&all()).unwrap();
-                    let value = store.value(Revision { main: 21, sub: 0 }).unwrap();
+                    let value =
+                        store.values(&[Revision { main: 21, sub: 0 }], 0).unwrap().remove(0);
                     (range, value, store.hash_kv(0).unwrap(), store.events(45, 100, 1 << 20))
                 }));
             }

@@ -4,13 +4,11 @@
 //! value is looked up at most once, and only if a watcher wants it. Both caches are cleared when
 //! they exceed twice the size of the largest delivery.
 
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use api::{
     event::{Changes, Event, EventKind},
+    ids::Revision,
     kv::RawKeyValue,
     mvccpb::{self, event::EventType},
     range::KeyRange,
@@ -21,6 +19,12 @@ use crate::{
     matches::Matches,
     watcher::Watcher,
 };
+
+/// The most previous values, and about the most bytes of them, that are looked up together.
+const AHEAD_VALUES: usize = 32;
+const AHEAD_BYTES: usize = 32 << 10;
+/// This many watchers go over all events, which costs less than sorting those by key.
+const UNSORTED_SELECTIONS: usize = 4;
 
 /// The built events for each selection of positions. See [`Chunk::build`].
 type Built = BTreeMap<Vec<u32>, Option<Arc<[mvccpb::Event]>>>;
@@ -41,11 +45,12 @@ pub(crate) struct Chunk<'a> {
     pub(crate) events: Vec<&'a Event>,
     /// The positions of the events, ordered by key and then by position. It is built lazily.
     by_key: Option<Vec<u32>>,
-    /// The previous values that have been looked up, by position.
-    replaced: BTreeMap<u32, Option<RawKeyValue>>,
+    selections: usize,
+    /// The previous values that have been looked up, by position. It is empty before the first.
+    replaced: Vec<Option<Option<RawKeyValue>>>,
     /// The built events, by the revision after which they have previous values.
     built: BTreeMap<i64, Built>,
-    /// The memory of both maps.
+    /// The memory of the previous values and the built events.
     kept_bytes: usize,
 }
 
@@ -55,7 +60,8 @@ impl<'a> Chunk<'a> {
             history,
             events: changes.iter().flat_map(|change| change.events.iter()).collect(),
             by_key: None,
-            replaced: BTreeMap::new(),
+            selections: 0,
+            replaced: Vec::new(),
             built: BTreeMap::new(),
             kept_bytes: 0,
         }
@@ -77,13 +83,23 @@ impl<'a> Chunk<'a> {
     /// Returns the sorted positions of the events that match a watcher, from its cursor on.
     pub(crate) fn select(&mut self, watcher: &Watcher) -> Vec<u32> {
         let events = &self.events;
+        let range = &watcher.spec.range;
+        let wanted = |at: &u32| {
+            let event = events[*at as usize];
+            event.revision.main >= watcher.cursor && watcher.spec.admits(event)
+        };
+        self.selections += 1;
+        if self.selections <= UNSORTED_SELECTIONS {
+            let in_range = |at: &u32| range.contains(&events[*at as usize].key);
+            return (0..events.len() as u32).filter(in_range).filter(wanted).collect();
+        }
+
         let by_key = self.by_key.get_or_insert_with(|| {
             let mut order: Vec<u32> = (0..events.len() as u32).collect();
             order.sort_by_key(|position| &events[*position as usize].key);
             order
         });
         let below = |key: &[u8]| by_key.partition_point(|at| events[*at as usize].key < key);
-        let range = &watcher.spec.range;
         let from = below(range.start());
         let to = match range {
             KeyRange::Single(key) => {
@@ -91,10 +107,6 @@ impl<'a> Chunk<'a> {
             }
             KeyRange::Span(_, end) => below(end).max(from),
             KeyRange::From(_) => by_key.len(),
-        };
-        let wanted = |at: &u32| {
-            let event = events[*at as usize];
-            event.revision.main >= watcher.cursor && watcher.spec.admits(event)
         };
         let mut positions: Vec<u32> = by_key[from..to].iter().copied().filter(wanted).collect();
         positions.sort_unstable();
@@ -155,8 +167,9 @@ impl<'a> Chunk<'a> {
                 whole = at;
             }
 
-            let prev_kv = event.revision.main > after;
-            let Ok(prev_kv) = (if prev_kv { self.replaced(*position) } else { Ok(None) }) else {
+            let is_wanted = event.revision.main > after;
+            let prev_kv = if is_wanted { self.replaced(&positions[at..]) } else { Ok(None) };
+            let Ok(prev_kv) = prev_kv else {
                 built.truncate(whole);
                 break;
             };
@@ -175,27 +188,37 @@ impl<'a> Chunk<'a> {
 
     /// Whether the previous value of an event has been looked up.
     pub(crate) fn has_replaced(&self, position: u32) -> bool {
-        self.replaced.contains_key(&position)
+        matches!(self.replaced.get(position as usize), Some(Some(_)))
     }
 
-    fn replaced(&mut self, position: u32) -> Result<Option<RawKeyValue>, HistoryError> {
-        let event = self.events[position as usize];
-        let history = self.history;
-        Ok(match self.replaced.entry(position) {
-            Entry::Occupied(known) => known.get().clone(),
-            Entry::Vacant(place) => place.insert(replaced_by(event, history)?).clone(),
-        })
+    /// Returns the previous value of the event at the first position. If that has to be looked up,
+    /// so are those of the next few.
+    fn replaced(&mut self, positions: &[u32]) -> Result<Option<RawKeyValue>, HistoryError> {
+        if !self.has_replaced(positions[0]) {
+            if self.events[positions[0] as usize].prev.is_none() {
+                return Ok(None);
+            }
+            let unknown = positions.iter().take(AHEAD_VALUES).filter(|at| !self.has_replaced(**at));
+            let prev =
+                |at: &u32| Some((*at, replaced_by(self.events[*at as usize], self.history)?));
+            let (unknown, revisions): (Vec<_>, Vec<_>) = unknown.filter_map(prev).unzip();
+            if unknown.first() != positions.first() {
+                return Ok(None);
+            }
+
+            self.replaced.resize(self.events.len(), None);
+            for (at, value) in unknown.iter().zip(self.history.values(&revisions, AHEAD_BYTES)?) {
+                self.replaced[*at as usize] = Some(value);
+            }
+        }
+        Ok(self.replaced[positions[0] as usize].clone().expect("the first value is returned"))
     }
 }
 
-/// Returns the value that an event replaced. As in etcd, it belongs to the preceding revision,
-/// and is omitted if that one is gone.
-pub(crate) fn replaced_by(
-    event: &Event,
-    history: &dyn History,
-) -> Result<Option<RawKeyValue>, HistoryError> {
-    let readable = event.revision.main > history.oldest_revision();
-    event.prev.filter(|_| readable).map_or(Ok(None), |prev| history.value(prev))
+/// Returns the revision of the value that an event replaced. As in etcd, it belongs to the
+/// preceding revision, and is omitted if that one is gone.
+pub(crate) fn replaced_by(event: &Event, history: &dyn History) -> Option<Revision> {
+    event.prev.filter(|_| event.revision.main > history.oldest_revision())
 }
 
 pub(crate) fn wire_form(event: &Event, prev_kv: Option<RawKeyValue>) -> mvccpb::Event {

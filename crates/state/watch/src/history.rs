@@ -26,12 +26,14 @@ pub trait History {
     /// Returns consecutive revisions starting at `from`, up to `max_revisions` and about
     /// `max_bytes`. It returns at least one if there is any. It may leave out the puts of keys that
     /// are not watched, but they count towards the limits, and their revisions are returned.
+    /// Events may lack their previous revisions unless `with_prev` is set.
     fn events(
         &self,
         from: i64,
         max_revisions: usize,
         max_bytes: usize,
         is_watched: &dyn Fn(&[u8]) -> bool,
+        with_prev: bool,
     ) -> Result<Vec<Changes>, HistoryError>;
 
     /// Returns about `max_bytes` of one transaction's events, starting at the sub revision of
@@ -43,8 +45,14 @@ pub trait History {
     /// than examining `keys_max` keys.
     fn next_change(&self, range: &KeyRange, from: i64, keys_max: usize) -> Option<i64>;
 
-    /// Returns the key-value that was put at `at`, or `None` if it has been compacted.
-    fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError>;
+    /// Returns the key-values that were put at the first of these revisions: at least one, and no
+    /// more once they have `max_bytes`. One that has been compacted is `None`. It fails only if the
+    /// first cannot be read.
+    fn values(
+        &self,
+        at: &[Revision],
+        max_bytes: usize,
+    ) -> Result<Vec<Option<RawKeyValue>>, HistoryError>;
 
     /// Returns the first revision that would have to be read from the disk. This is only a hint.
     fn first_uncached(&self, revisions: &mut dyn Iterator<Item = Revision>) -> Option<Revision>;

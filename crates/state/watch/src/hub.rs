@@ -112,6 +112,8 @@ pub struct WatchHub {
     delivery_bytes_max: usize,
     watchers: Vec<Option<Watcher>>,
     free: Vec<Slot>,
+    /// The number of watchers that want previous values.
+    with_prev_kv: usize,
     streams: BTreeMap<StreamId, Stream>,
     synced: Group,
     waiting: Group,
@@ -138,6 +140,7 @@ impl WatchHub {
             delivery_bytes_max: usize::MAX,
             watchers: Vec::new(),
             free: Vec::new(),
+            with_prev_kv: 0,
             streams: BTreeMap::new(),
             synced: Group::new(),
             waiting: Group::new(),
@@ -206,6 +209,7 @@ impl WatchHub {
             }
         };
         debug_assert!(self.watchers[slot.0 as usize].is_none(), "a free slot is empty");
+        self.with_prev_kv += usize::from(watcher.spec.prev_kv);
         self.watchers[slot.0 as usize] = Some(watcher);
         let stream = self.streams.get_mut(&key.stream).expect("looked up above");
         let before = stream.watchers.insert(key.watch_id, slot);
@@ -353,6 +357,7 @@ impl WatchHub {
                 self.scheduler.leave(watcher.key.stream, Place { cursor: watcher.cursor, ticket });
             }
         }
+        self.with_prev_kv -= usize::from(watcher.spec.prev_kv);
         self.free.push(slot);
     }
 

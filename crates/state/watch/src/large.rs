@@ -91,7 +91,10 @@ impl Pieces {
 
             let event = self.batch.next().expect("the batch was filled");
             debug_assert_eq!(event.revision.main, self.large.first.main, "pieces share a revision");
-            let prev_kv = if spec.prev_kv { replaced_by(&event, history)? } else { None };
+            let prev_kv = match replaced_by(&event, history).filter(|_| spec.prev_kv) {
+                Some(prev) => history.values(&[prev], 0)?.pop().flatten(),
+                None => None,
+            };
             let event = wire_form(&event, prev_kv);
             taken += memory_of(&event);
             events.push(event);

@@ -12,7 +12,10 @@ use bytes::Bytes;
 use invariant::Checked;
 use mutants::{Mutant, is_on};
 
-use crate::{Bucket, CorruptRow, Error, KEY_BYTES_MAX, Op, Provenance, Stored, ValueOrDigest};
+use crate::{
+    Bucket, CorruptRow, Error, KEY_BYTES_MAX, Op, Provenance, Stored, ValueOrDigest,
+    schema::key::RevisionKey,
+};
 
 /// The size of bbolt's header for each key-value pair in a leaf page. The logical size includes it.
 pub(crate) const ELEMENT_BYTES: u64 = 16;
@@ -168,6 +171,8 @@ pub(crate) fn start_of(main: i64) -> Vec<u8> {
 
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 pub type VisitWithDigests<'a> = dyn FnMut(&[u8], ValueOrDigest<'_>) -> ControlFlow<()> + 'a;
+/// The result of [`ReadTx::values`]. A revision without a put has `None`.
+pub type StoredValues<'t> = Box<dyn Iterator<Item = Result<Option<Stored<'t>>, Error>> + 't>;
 
 /// Converts a value from a read transaction to one that can outlive it.
 pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
@@ -182,15 +187,11 @@ pub trait ReadTx {
     /// Returns the value of a key, decompressed and reassembled if necessary.
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error>;
 
-    /// Works like [`ReadTx::get`], but may leave a value compressed.
-    fn get_stored(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored<'_>>, Error> {
-        Ok(self.get(bucket, key)?.map(Stored::Plain))
-    }
-
-    /// Returns the length of what [`ReadTx::get`] would return. It may not notice that the value is
-    /// corrupt.
-    fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Error> {
-        Ok(self.get(bucket, key)?.map(|value| value.len()))
+    /// Returns the values that were put at some revisions, in the same order. This is cheaper than
+    /// a [`ReadTx::get`] for each, most of all for a few dozen at a time.
+    fn values<'t>(&'t self, revisions: &'t [Revision]) -> StoredValues<'t> {
+        let get = |revision: &Revision| self.get(Bucket::Key, &RevisionKey::new(*revision, false));
+        Box::new(revisions.iter().map(move |revision| Ok(get(revision)?.map(Stored::Plain))))
     }
 
     /// Visits keys and values in ascending order, starting at `from` (inclusive), until the visitor

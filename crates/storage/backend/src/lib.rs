@@ -29,8 +29,8 @@ mod stored;
 mod window;
 
 pub use backend::{
-    Access, Backend, CopySize, Defragmented, LOAD_BYTES, ReadTx, Size, Visit, VisitWithDigests,
-    to_bytes,
+    Access, Backend, CopySize, Defragmented, LOAD_BYTES, ReadTx, Size, StoredValues, Visit,
+    VisitWithDigests, to_bytes,
 };
 pub use bucket::{Bucket, Generated, Op};
 pub use corruption::CorruptRow;

@@ -1,17 +1,25 @@
-//! Values as the backend stores them, for readers that decompress them later.
+//! Values as the backend stores them, for readers that need only their length, or unpack them
+//! later.
 
 use std::borrow::Cow;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::{Bucket, Error, engine::lz4};
+use crate::{Bucket, Error, ReadTx, engine::lz4, schema::key::RevisionKey, to_bytes};
 
-/// A value whose checksum has been verified.
-#[derive(Debug)]
+const UNDECODABLE: Error =
+    Error::Corrupt { bucket: "key", what: "a value with a valid checksum cannot be decompressed" };
+
+/// A row of the `key` bucket whose checksum has been verified.
 pub enum Stored<'a> {
     Plain(Cow<'a, [u8]>),
-    /// A copy of its compressed form.
-    Compressed(Compressed),
+    Compressed(Compressed<&'a [u8]>),
+    /// A long value, whose pieces have not been read or verified.
+    InPieces {
+        length: usize,
+        tx: &'a dyn ReadTx,
+        key: RevisionKey,
+    },
 }
 
 impl Stored<'_> {
@@ -20,24 +28,41 @@ impl Stored<'_> {
         match self {
             Stored::Plain(value) => value.len(),
             Stored::Compressed(value) => value.length,
+            Stored::InPieces { length, .. } => *length,
         }
+    }
+
+    /// Returns the value, decompressed and reassembled if necessary.
+    pub fn unpack(self) -> Result<Bytes, Error> {
+        let value = match self {
+            Stored::Plain(value) => Some(value),
+            Stored::Compressed(value) => lz4::decompress(value.bytes).map(Cow::Owned),
+            Stored::InPieces { tx, key, .. } => tx.get(Bucket::Key, &key)?,
+        };
+        value.map(to_bytes).ok_or(UNDECODABLE)
     }
 }
 
 /// A compressed value of the `key` bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Compressed {
-    bytes: Bytes,
+pub struct Compressed<B = Box<[u8]>> {
+    bytes: B,
     length: usize,
 }
 
-impl Compressed {
-    /// Copies a compressed value, or returns `None` if it does not begin with a possible length.
-    pub fn copy_of(compressed: &[u8]) -> Option<Compressed> {
-        let length = lz4::length(compressed)?;
-        Some(Compressed { bytes: Bytes::copy_from_slice(compressed), length })
+impl<'a> Compressed<&'a [u8]> {
+    /// Returns `None` if the bytes do not begin with a possible length.
+    pub(crate) fn new(bytes: &'a [u8]) -> Option<Self> {
+        Some(Compressed { bytes, length: lz4::length(bytes)? })
     }
 
+    /// Returns a copy that can outlive the read transaction.
+    pub fn copy(&self) -> Compressed {
+        Compressed { bytes: self.bytes.into(), length: self.length }
+    }
+}
+
+impl Compressed {
     /// Returns the length of the decompressed value.
     pub fn length(&self) -> usize {
         self.length
@@ -47,8 +72,6 @@ impl Compressed {
     /// or fails and appends nothing.
     pub fn append_to(&self, out: &mut BytesMut) -> Result<(), Error> {
         out.reserve(self.length);
-        let what = "a value with a valid checksum cannot be decompressed";
-        lz4::append_decompressed(&self.bytes, out)
-            .ok_or(Error::Corrupt { bucket: Bucket::Key.name(), what })
+        lz4::append_decompressed(&self.bytes, out).ok_or(UNDECODABLE)
     }
 }

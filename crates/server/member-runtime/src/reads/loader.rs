@@ -52,7 +52,7 @@ impl Loader {
             match load {
                 Load::Values(revisions) => store.load(&revisions),
                 Load::Events(from) => {
-                    drop(store.watched_events(from, max_revisions, max_bytes, &|_| false));
+                    drop(store.watched_events(from, max_revisions, max_bytes, &|_| false, false));
                 }
             }
         };

@@ -37,6 +37,7 @@ struct Batch<'a> {
     revisions_max: usize,
     bytes_max: usize,
     is_watched: &'a dyn Fn(&[u8]) -> bool,
+    with_prev: bool,
 }
 
 impl Batch<'_> {
@@ -109,22 +110,24 @@ impl Store {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Result<Vec<Changes>, ReadError> {
-        self.watched_events(from, max_revisions, max_bytes, &|_| true)
+        self.watched_events(from, max_revisions, max_bytes, &|_| true, true)
     }
 
     /// Returns the same revisions as [`Store::events`], but builds no events from the backend for
     /// the puts of keys that are not watched. Deletions are always kept, because their number tells
-    /// the reader that a transaction is too large to be read repeatedly.
+    /// the reader that a transaction is too large to be read repeatedly. Unless `with_prev` is set,
+    /// events may lack their previous revisions, which cost a search in the index each.
     pub fn watched_events(
         &self,
         from: i64,
         max_revisions: usize,
         max_bytes: usize,
         is_watched: &dyn Fn(&[u8]) -> bool,
+        with_prev: bool,
     ) -> Result<Vec<Changes>, ReadError> {
         loop {
             let generation = self.generations.now();
-            let events = self.events_once(from, max_revisions, max_bytes, is_watched);
+            let events = self.events_once(from, max_revisions, max_bytes, is_watched, with_prev);
             if !self.generations.changed_since(generation) {
                 return events;
             }
@@ -219,6 +222,7 @@ impl Store {
         max_revisions: usize,
         max_bytes: usize,
         is_watched: &dyn Fn(&[u8]) -> bool,
+        with_prev: bool,
     ) -> Result<Vec<Changes>, ReadError> {
         self.check_watchable(from)?;
         let mut batch = Batch {
@@ -227,6 +231,7 @@ impl Store {
             revisions_max: max_revisions.max(1),
             bytes_max: max_bytes.max(1),
             is_watched,
+            with_prev,
         };
 
         // The ring is read first, because a read transaction that is opened later has everything
@@ -281,7 +286,7 @@ impl Store {
             };
             first = first.or(Some(revision));
             if let Some(group) = group.take_if(|(main, ..)| *main != revision.main) {
-                batch.push(self.transaction(group));
+                batch.push(self.transaction(group, batch.with_prev));
                 if batch.is_full() {
                     return ControlFlow::Break(());
                 }
@@ -309,18 +314,18 @@ impl Store {
         check_start(&*tx, start, first)?;
 
         if let Some(group) = group {
-            batch.push(self.transaction(group));
+            batch.push(self.transaction(group, batch.with_prev));
         }
         Ok(batch.transactions.last().map_or(from, |last| last.revision + 1))
     }
 
-    /// Builds a transaction from its events, and fills in their previous revisions.
-    fn transaction(&self, (revision, mut events, listing): Group) -> Changes {
+    /// Builds a transaction from its events, and fills in their previous revisions `with_prev`.
+    fn transaction(&self, (revision, mut events, listing): Group, with_prev: bool) -> Changes {
         if events.is_empty() {
             // This takes no lock and allocates nothing.
             return Changes { revision, events: Arc::default(), unlisted: listing.unlisted };
         }
-        if !mutants::is_on(mutants::Mutant::PrevKvDropped) {
+        if with_prev && !mutants::is_on(mutants::Mutant::PrevKvDropped) {
             self.find_replaced(&mut events);
         }
         Changes { revision, events: events.into(), unlisted: listing.unlisted }

@@ -3,21 +3,20 @@
 mod candidates;
 mod cursor;
 mod fetch;
+mod keys;
 mod sort;
 
 use std::ops::ControlFlow;
 
 use api::{event::Event, ids::Revision, kv::RawKeyValue, range::KeyRange};
-use backend::{Bucket, schema::key::RevisionKey};
 
-use self::candidates::Candidates;
 pub use self::cursor::{Cursor, ListSize, Value};
+use self::{candidates::Candidates, fetch::Found};
 use super::{PIECE_KEYS, Store};
 use crate::{
     Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES,
     index::{Bounds, Entry, Version, Wanted},
     meter::Stop,
-    raw::Parts,
 };
 
 /// The work of starting a read, in visited keys.
@@ -95,16 +94,20 @@ impl Store {
         longest
     }
 
-    /// Returns the key-value that was put at `revision`, or `None` if it has been compacted. It
-    /// reads the disk page by page, unless the caller has used [`Store::prepare`] or
-    /// [`Store::load`].
-    pub fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
+    /// Returns the key-values that were put at the first of `revisions`: at least one, and no more
+    /// once they have `max_bytes`. One that has been compacted is `None`. It reads the disk page by
+    /// page, unless the caller has used [`Store::prepare`] or [`Store::load`].
+    pub fn values(
+        &self,
+        revisions: &[Revision],
+        max_bytes: usize,
+    ) -> Result<Vec<Option<RawKeyValue>>, ReadError> {
         loop {
             let generation = self.generations.now();
             let view = View { store: self, current: self.revision(), own: &[] };
-            let value = view.value(revision)?;
-            if value.is_some() || !self.generations.changed_since(generation) {
-                return Ok(value);
+            let values = view.values(revisions, max_bytes)?;
+            if !values.contains(&None) || !self.generations.changed_since(generation) {
+                return Ok(values);
             }
         }
     }
@@ -241,22 +244,21 @@ impl View<'_> {
         Ok((candidates.chosen, count))
     }
 
-    pub(super) fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
-        let in_memory = self.own_value(revision).or_else(|| {
-            let recent = self.store.recent.read();
-            recent.count_reads(1);
-            recent.value(revision)
+    /// Implements [`Store::values`]. A value that cannot be read fails only a call that begins with
+    /// it.
+    pub(super) fn values(
+        &self,
+        revisions: &[Revision],
+        max_bytes: usize,
+    ) -> Result<Vec<Option<RawKeyValue>>, ReadError> {
+        let mut values = Vec::with_capacity(revisions.len());
+        let mut bytes = 0;
+        let read = self.look_up(revisions, |found| {
+            bytes += found.as_ref().map_or(0, Found::length);
+            values.push(found.map(Found::into_raw).transpose()?);
+            Ok(stop_if(bytes >= max_bytes))
         });
-        if in_memory.is_some() || revision.main < 0 || revision.sub < 0 {
-            return Ok(in_memory);
-        }
-        let tx = self.store.backend.read()?;
-        let value = tx.get(Bucket::Key, &RevisionKey::new(revision, false))?;
-        Ok(value.map(|value| RawKeyValue(backend::to_bytes(value))))
-    }
-
-    fn own_value(&self, revision: Revision) -> Option<RawKeyValue> {
-        crate::recent::value_in(self.own, revision)
+        if values.is_empty() { read.map(|()| values) } else { Ok(values) }
     }
 }
 
@@ -282,14 +284,10 @@ fn bytes_of(chosen: &[Chosen]) -> usize {
     chosen.iter().map(|chosen| SELECTED_KEY_BYTES + chosen.raw.0.len()).sum()
 }
 
-/// Encodes a key without its value from the index alone. The lease is omitted, as in etcd 3.7.
-fn key_only(key: &[u8], version: &Version) -> RawKeyValue {
-    let parts = Parts {
-        key,
-        create_revision: version.create,
-        mod_revision: version.main,
-        version: version.version,
-        ..Parts::default()
-    };
-    parts.encode()
+fn revisions_of(chosen: &[Chosen]) -> Vec<Revision> {
+    chosen.iter().map(Chosen::revision).collect()
+}
+
+fn stop_if(is_done: bool) -> ControlFlow<()> {
+    if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }

@@ -139,7 +139,7 @@ impl WriteTxn<'_> {
         if revision.main < self.main && !self.store.is_in_memory(revision) {
             self.store.prepare([revision].into_iter(), &mut Meter::default());
         }
-        self.view().value(revision)
+        Ok(self.view().values(&[revision], 0)?.pop().flatten())
     }
 
     /// Puts a key with the given lease (0 for none), and returns its previous version.

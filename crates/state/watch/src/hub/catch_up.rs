@@ -132,7 +132,9 @@ impl WatchHub {
         let located = self.watcher(slot).matches_ahead();
         let wanted = located.map_or(max_revisions, |matches| (matches.main - from) as usize);
         let wanted = wanted.min(max_revisions);
-        let changes = history.events(from, wanted, max_bytes, &|key| self.waiting.covers(key))?;
+        let is_watched = |key: &[u8]| self.waiting.covers(key);
+        let changes =
+            history.events(from, wanted, max_bytes, &is_watched, self.with_prev_kv > 0)?;
 
         let is_cut =
             changes.len() < wanted && changes.last().is_some_and(|it| it.revision < current);

@@ -21,6 +21,9 @@ impl WatchHub {
             self.free
         );
 
+        let with_prev_kv = self.occupied().filter(|(_, watcher)| watcher.spec.prev_kv).count();
+        ensure!(self.with_prev_kv == with_prev_kv, "watchers with prev_kv are counted");
+
         self.check_streams()?;
         self.check_states()?;
         self.check_waits()

@@ -92,8 +92,9 @@ impl WatchHub {
         } else if current > self.revision {
             let from = self.revision + 1;
             let Budget { max_revisions, max_bytes, .. } = self.budget;
-            let changes =
-                history.events(from, max_revisions, max_bytes, &|key| self.synced.covers(key))?;
+            let is_watched = |key: &[u8]| self.synced.covers(key);
+            let with_prev = self.with_prev_kv > 0;
+            let changes = history.events(from, max_revisions, max_bytes, &is_watched, with_prev)?;
             self.dispatch(listed(&changes), history, sink);
             if changes.is_empty() {
                 self.revision = current;

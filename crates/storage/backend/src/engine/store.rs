@@ -20,6 +20,7 @@ pub(super) mod readable;
 pub(super) mod reader;
 mod replace;
 mod rows;
+mod search;
 pub(super) mod space;
 mod sum;
 mod tree;

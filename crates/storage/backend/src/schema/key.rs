@@ -25,6 +25,7 @@ pub struct RevisionKey {
 }
 
 impl RevisionKey {
+    #[inline]
     pub fn new(revision: Revision, tombstone: bool) -> RevisionKey {
         debug_assert!(revision.main >= 0 && revision.sub >= 0, "revisions are not negative");
         let mut bytes = [0; TOMBSTONE_BYTES];

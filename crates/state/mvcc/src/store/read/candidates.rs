@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use api::kv::RawKeyValue;
 
-use super::{Chosen, PIECE_KEYS, Store, bytes_of, key_only, visible, wanted};
+use super::{Chosen, PIECE_KEYS, Store, bytes_of, keys::KeyEncoder, visible, wanted};
 use crate::{
     Meter, RangeQuery, SortOrder, SortTarget,
     index::{Bounds, Entry},
@@ -24,7 +24,7 @@ pub(super) struct Candidates<'a> {
     pub(super) existing: i64,
     /// The visits that no meter has counted yet.
     pub(super) visited: usize,
-    key_buffer: Vec<u8>,
+    encoder: KeyEncoder,
 }
 
 impl<'a> Candidates<'a> {
@@ -37,7 +37,7 @@ impl<'a> Candidates<'a> {
             chosen: Vec::new(),
             existing: 0,
             visited: 0,
-            key_buffer: Vec::new(),
+            encoder: KeyEncoder::new(query.limit <= 0 || query.is_cut_by_key()),
         }
     }
 
@@ -76,7 +76,7 @@ impl<'a> Candidates<'a> {
         self.existing += 1;
         if self.query.admits(version.main, version.create) {
             let raw = match self.is_from_index {
-                true => key_only(entry.key_in(&mut self.key_buffer), &version),
+                true => self.encoder.encode(entry, &version),
                 false => RawKeyValue::default(),
             };
             self.chosen.push(Chosen { version, raw });

@@ -11,17 +11,17 @@
 
 mod walk;
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
 use api::{kv::RawKeyValue, range::KeyRange};
-use backend::{Bucket, Compressed, Stored};
+use backend::{Compressed, Stored};
 use prost::encoding::encoded_len_varint;
 
 use self::walk::{WALK_KEYS, walk};
 use super::{
     Chosen, Store, View,
-    fetch::{Values, without_value},
-    limit_of,
+    fetch::{Found, without_value},
+    limit_of, revisions_of, stop_if,
 };
 use crate::{
     Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortTarget, index::Bounds,
@@ -238,51 +238,51 @@ impl Cursor {
 
     /// Consumes ready keys until their key-values need `bytes` of memory, and returns those.
     fn take_page(&mut self, view: &View<'_>, bytes: usize) -> Result<Vec<Value>, ReadError> {
-        let ready = self.batch.ready();
-        let mut values = Values::new(view, &self.query, self.at, ready.len());
-        let mut page = Vec::with_capacity(ready.len());
+        let mut page = Vec::with_capacity(self.batch.ready().len());
         let mut memory = 0;
-        for chosen in ready {
-            let value = match self.query.keys_only {
-                true => Value::Plain(self.key_of(chosen, &mut values)?),
-                false => values.look_up(chosen.revision(), Value::Plain, stored)?,
-            };
-            memory += SELECTED_KEY_BYTES + value.length();
-            page.push(value);
-            if memory >= bytes {
-                break;
-            }
-        }
+        self.visit_ready(view, |found| {
+            memory += SELECTED_KEY_BYTES + found.length();
+            page.push(match found {
+                Found::InBackend(Stored::Compressed(value)) => Value::Compressed(value.copy()),
+                found => Value::Plain(found.into_raw()?),
+            });
+            Ok(stop_if(memory >= bytes))
+        })?;
         self.batch.next += page.len();
         Ok(page)
     }
 
     /// Consumes all ready keys, and returns `size` with their key-values added.
     fn take_lengths(&mut self, view: &View<'_>, mut size: ListSize) -> Result<ListSize, ReadError> {
-        let mut values = Values::new(view, &self.query, self.at, 0);
-        for chosen in self.batch.ready() {
-            size.add(match self.query.keys_only {
-                true => self.key_of(chosen, &mut values)?.0.len(),
-                false => values.length(chosen.revision())?,
-            });
-        }
+        self.visit_ready(view, |found| {
+            size.add(found.length());
+            Ok(ControlFlow::Continue(()))
+        })?;
         self.batch.next = self.batch.loaded;
         Ok(size)
     }
 
-    /// Returns what a keys-only read returns for a chosen key.
-    fn key_of(&self, chosen: &Chosen, values: &mut Values<'_>) -> Result<RawKeyValue, ReadError> {
-        match self.query.needs_lookups() {
-            true => without_value(&values.get(chosen.revision())?),
-            false => Ok(chosen.raw.clone()),
+    /// Visits what the read returns for each ready key, until the visitor breaks.
+    fn visit_ready(
+        &self,
+        view: &View<'_>,
+        mut visit: impl FnMut(Found<'_>) -> Result<ControlFlow<()>, ReadError>,
+    ) -> Result<(), ReadError> {
+        let ready = self.batch.ready();
+        if !self.query.needs_lookups() {
+            for chosen in ready {
+                if visit(Found::InMemory(chosen.raw.clone()))?.is_break() {
+                    break;
+                }
+            }
+            return Ok(());
         }
-    }
-}
 
-/// Reads a key-value from the backend without decompressing it.
-fn stored(tx: &dyn backend::ReadTx, key: &[u8]) -> Result<Option<Value>, backend::Error> {
-    Ok(tx.get_stored(Bucket::Key, key)?.map(|stored| match stored {
-        Stored::Plain(value) => Value::Plain(RawKeyValue(backend::to_bytes(value))),
-        Stored::Compressed(value) => Value::Compressed(value),
-    }))
+        view.look_up_chosen((&self.query, self.at), &revisions_of(ready), |_, found| {
+            match self.query.keys_only {
+                true => visit(Found::InMemory(without_value(&found.into_raw()?)?)),
+                false => visit(found),
+            }
+        })
+    }
 }

@@ -1,127 +1,106 @@
-//! Fetches the values of the keys that a range read has chosen, from memory or from the backend.
+//! Fetches values from memory or from the backend. All reads of lists, sorts and previous values
+//! take this path.
+
+use std::ops::ControlFlow;
 
 use api::{
     ids::Revision,
     kv::{KeyValue, RawKeyValue},
 };
-use backend::{Bucket, ReadTx, schema::key::RevisionKey};
-use parking_lot::RwLockReadGuard;
+use backend::{Bucket, Stored};
 
-use super::{Chosen, View};
-use crate::{Meter, RangeQuery, ReadError, meter::Stop, recent::Recent, store::PIECE_KEYS};
+use super::{Chosen, View, revisions_of};
+use crate::{Meter, RangeQuery, ReadError, meter::Stop, store::PIECE_KEYS};
 
-/// The number of values that are taken from the ring while its lock is held once, which blocks the
-/// writer.
-const RING_KEYS: usize = 8;
+/// The number of values that are looked up together. They share one read transaction, and one lock
+/// of the ring, which blocks the writer.
+const GROUP_KEYS: usize = 32;
 /// The number of values from which a trial read estimates the size of the others.
 const SAMPLE_KEYS: usize = 16;
 
-/// Looks up values in quick succession. It holds a read transaction and may hold the lock of the
-/// ring, so it must not be kept during other work.
-pub(super) struct Values<'a> {
-    view: &'a View<'a>,
-    query: &'a RangeQuery,
-    at: i64,
-    /// The locked ring, and the number of values that were taken under this lock.
-    ring: Option<(RwLockReadGuard<'a, Recent>, usize)>,
-    /// The expected lookups that the ring has not counted yet.
-    uncounted: usize,
-    /// Older revisions have been evicted from the ring.
-    oldest: i64,
-    tx: Option<Box<dyn ReadTx + 'a>>,
+/// A key-value that has been found, but not copied or decompressed.
+pub(super) enum Found<'a> {
+    InMemory(RawKeyValue),
+    InBackend(Stored<'a>),
 }
 
-impl<'a> Values<'a> {
-    /// Prepares for about `lookups` values of a read at main revision `at`.
-    pub(super) fn new(
-        view: &'a View<'a>,
-        query: &'a RangeQuery,
-        at: i64,
-        lookups: usize,
-    ) -> Values<'a> {
-        Values { view, query, at, ring: None, uncounted: lookups, oldest: i64::MIN, tx: None }
-    }
-
-    /// Returns the key-value that was put at `revision`.
-    pub(super) fn get(&mut self, revision: Revision) -> Result<RawKeyValue, ReadError> {
-        self.look_up(
-            revision,
-            |raw| raw,
-            |tx, key| Ok(tx.get(Bucket::Key, key)?.map(backend::to_bytes).map(RawKeyValue)),
-        )
-    }
-
-    /// Gives a chosen key its key-value, and charges `meter` for that.
-    #[inline]
-    fn fill(&mut self, chosen: &mut Chosen, meter: &mut Meter) -> Result<(), Stop> {
-        if meter.measures() {
-            return meter.add(0, self.length(chosen.revision())?);
+impl Found<'_> {
+    pub(super) fn length(&self) -> usize {
+        match self {
+            Found::InMemory(raw) => raw.0.len(),
+            Found::InBackend(stored) => stored.length(),
         }
+    }
 
-        chosen.raw = self.get(chosen.revision())?;
-        let length = chosen.raw.0.len();
-        meter.add(0, length)?;
+    pub(super) fn into_raw(self) -> Result<RawKeyValue, ReadError> {
+        match self {
+            Found::InMemory(raw) => Ok(raw),
+            Found::InBackend(stored) => Ok(RawKeyValue(stored.unpack()?)),
+        }
+    }
+}
 
-        if self.query.keys_only {
-            chosen.raw = without_value(&chosen.raw)?;
-            // A trial also limits the work, so the value still counts there.
-            if !meter.is_trial() {
-                meter.release(length);
+impl View<'_> {
+    /// Visits the key-values that were put at `revisions` in order, until the visitor breaks. One
+    /// that has been compacted is `None`.
+    pub(super) fn look_up<E: From<ReadError>>(
+        &self,
+        revisions: &[Revision],
+        mut visit: impl FnMut(Option<Found<'_>>) -> Result<ControlFlow<()>, E>,
+    ) -> Result<(), E> {
+        let mut others = Vec::new();
+        for group in revisions.chunks(GROUP_KEYS) {
+            let in_memory = self.in_memory(group);
+            others.clear();
+            others.extend(group.iter().zip(&in_memory).filter(|it| it.1.is_none()).map(|it| it.0));
+
+            // A read transaction that is opened now has everything that the ring has evicted.
+            let tx = (!others.is_empty()).then(|| self.store.backend.read());
+            let tx = tx.transpose().map_err(ReadError::from)?;
+            let mut in_backend = tx.iter().flat_map(|tx| tx.values(&others));
+
+            for raw in in_memory {
+                let found = match raw {
+                    Some(raw) => Some(Found::InMemory(raw)),
+                    None => {
+                        let stored = in_backend.next().expect("each revision has a result");
+                        stored.map_err(ReadError::from)?.map(Found::InBackend)
+                    }
+                };
+                if visit(found)?.is_break() {
+                    return Ok(());
+                }
             }
         }
         Ok(())
     }
 
-    /// Returns the length of that key-value, which is cheaper than reading it.
-    pub(super) fn length(&mut self, revision: Revision) -> Result<usize, ReadError> {
-        self.look_up(revision, |raw| raw.0.len(), |tx, key| tx.length(Bucket::Key, key))
+    fn in_memory(&self, revisions: &[Revision]) -> Vec<Option<RawKeyValue>> {
+        let ring = self.store.recent.read();
+        ring.count_reads(revisions.len());
+        let own = |revision| crate::recent::value_in(self.own, revision);
+        revisions.iter().map(|it| own(*it).or_else(|| ring.value(*it))).collect()
     }
 
-    /// Converts the key-value at `revision` with one of two functions, depending on where it is.
-    pub(super) fn look_up<T>(
-        &mut self,
-        revision: Revision,
-        in_memory: impl FnOnce(RawKeyValue) -> T,
-        in_backend: impl FnOnce(&dyn ReadTx, &[u8]) -> Result<Option<T>, backend::Error>,
-    ) -> Result<T, ReadError> {
-        if let Some(raw) = self.view.own_value(revision).or_else(|| self.in_ring(revision)) {
-            return Ok(in_memory(raw));
-        }
-        self.ring = None;
-        let tx = match &mut self.tx {
-            Some(tx) => tx,
-            none => none.insert(self.view.store.backend.read()?),
-        };
-        if let Some(found) = in_backend(&**tx, &RevisionKey::new(revision, false))? {
-            return Ok(found);
-        }
-        self.view.check_readable(self.query, self.at)?;
-        let what = "a revision of the index has no value";
-        Err(backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into())
+    /// Works like [`View::look_up`] for revisions that a read at main revision `at` has chosen, and
+    /// that must therefore exist. The visitor also gets their positions.
+    pub(super) fn look_up_chosen<E: From<ReadError>>(
+        &self,
+        (query, at): (&RangeQuery, i64),
+        revisions: &[Revision],
+        mut visit: impl FnMut(usize, Found<'_>) -> Result<ControlFlow<()>, E>,
+    ) -> Result<(), E> {
+        let mut visited = 0;
+        self.look_up(revisions, |found| {
+            let Some(found) = found else {
+                self.check_readable(query, at)?;
+                return Err(corrupt("a revision of the index has no value").into());
+            };
+            visited += 1;
+            visit(visited - 1, found)
+        })
     }
 
-    fn in_ring(&mut self, revision: Revision) -> Option<RawKeyValue> {
-        if revision.main < self.oldest {
-            return None;
-        }
-        self.ring.take_if(|(_, taken)| *taken == RING_KEYS);
-        let (ring, taken) = self.ring.get_or_insert_with(|| (self.view.store.recent.read(), 0));
-        if self.uncounted > 0 {
-            ring.count_reads(std::mem::take(&mut self.uncounted));
-        }
-        *taken += 1;
-        let value = ring.value(revision);
-        if value.is_none() {
-            // A read transaction that is opened after this has everything that the ring has
-            // evicted.
-            self.oldest = ring.first().unwrap_or(i64::MAX);
-            self.tx = None;
-        }
-        value
-    }
-}
-
-impl View<'_> {
     /// Fills in the values of the keys that a read at main revision `at` has chosen, or only counts
     /// their size if `meter` only measures.
     pub(super) fn fetch(
@@ -142,22 +121,51 @@ impl View<'_> {
             // No value is ready if the first is on the disk and the meter does not wait.
             let piece @ [_, ..] = &mut chosen[first..end] else { return Err(Stop::Exceeded) };
 
-            let mut values = Values::new(self, query, at, piece.len());
-            for (chosen, position) in piece.iter_mut().zip(first..) {
-                if position == SAMPLE_KEYS && meter.is_trial() {
+            self.look_up_chosen((query, at), &revisions_of(piece), |position, found| {
+                if first + position == SAMPLE_KEYS && meter.is_trial() {
                     meter.expect((meter.bytes - held) / SAMPLE_KEYS * others)?;
                 }
-                values.fill(chosen, meter)?;
-            }
+                fill(&mut piece[position], found, query, meter).map(ControlFlow::Continue)
+            })?;
         }
         Ok(())
     }
 }
 
+/// Gives a chosen key its key-value, and charges `meter` for that.
+#[inline]
+fn fill(
+    chosen: &mut Chosen,
+    found: Found<'_>,
+    query: &RangeQuery,
+    meter: &mut Meter,
+) -> Result<(), Stop> {
+    let length = found.length();
+    meter.add(0, length)?;
+    if meter.measures() {
+        return Ok(());
+    }
+
+    chosen.raw = found.into_raw()?;
+    if query.keys_only {
+        chosen.raw = without_value(&chosen.raw)?;
+        // A trial also limits the work, so the value still counts there.
+        if !meter.is_trial() {
+            meter.release(length);
+        }
+    }
+    Ok(())
+}
+
 /// Returns a copy of a key-value that lacks the value, and does not keep its memory.
 pub(super) fn without_value(raw: &RawKeyValue) -> Result<RawKeyValue, ReadError> {
-    let what = "a key-value does not decode";
-    let corrupt = |_| backend::Error::Corrupt { bucket: Bucket::Key.name(), what };
-    let kv = raw.decode().map_err(corrupt)?;
-    Ok(KeyValue { value: Default::default(), ..kv }.to_raw())
+    Ok(KeyValue { value: Default::default(), ..decode(raw)? }.to_raw())
+}
+
+pub(super) fn decode(raw: &RawKeyValue) -> Result<KeyValue, ReadError> {
+    raw.decode().map_err(|_| corrupt("a key-value does not decode"))
+}
+
+fn corrupt(what: &'static str) -> ReadError {
+    backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into()
 }

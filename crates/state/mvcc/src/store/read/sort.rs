@@ -1,20 +1,19 @@
 //! Sorts the keys that a range read has chosen. The sort is stable, so equal keys stay in key
 //! order.
 //!
-//! A sort by value never holds all values. It sorts runs of them in memory, and then merges the
-//! runs in pairs, for which it reads the values again.
+//! A sort by value holds only two values. It compares each with one of them, the *pivot*, and
+//! keeps the place at which they differ and the next few bytes. Those decide most of the order. The
+//! keys whose order they leave open are sorted again in the same way.
 
-use std::cmp::{Ordering, Reverse};
+use std::{cmp::Ordering, ops::ControlFlow};
 
-use api::kv::KeyValue;
-use backend::{Access, Bucket};
 use bytes::Bytes;
 
-use super::{Chosen, View, bytes_of, fetch::Values};
-use crate::{Meter, RangeQuery, ReadError, SortOrder, SortTarget, meter::Stop};
+use super::{Chosen, View, bytes_of, fetch::decode, revisions_of};
+use crate::{Meter, RangeQuery, SortOrder, SortTarget, meter::Stop, store::PIECE_KEYS};
 
-/// The size of the values that are sorted in memory at a time.
-const RUN_BYTES: usize = 4 << 20;
+/// The bytes of a value that a [`Rank`] has.
+const RANK_BYTES: usize = 32;
 
 impl View<'_> {
     /// Sorts the chosen keys and keeps the first `count`. Returns whether there were more.
@@ -36,120 +35,192 @@ impl View<'_> {
         match (query.target, query.order) {
             (SortTarget::Key, _) => {}
             (SortTarget::Value, _) => {
-                let sort = ByValue { view: self, query, at, count };
-                *chosen = sort.sort(std::mem::take(chosen), meter)?;
+                ByValue { view: self, query, at }.sort(chosen, count, meter)?
             }
-            (_, SortOrder::Descend) => chosen.sort_by_key(|chosen| Reverse(number(chosen))),
-            _ => chosen.sort_by_key(number),
+            // A cached key is much smaller to move than a chosen one.
+            (_, SortOrder::Descend) => chosen.sort_by_cached_key(|chosen| -number(chosen)),
+            _ => chosen.sort_by_cached_key(number),
         }
 
-        cut(chosen, count, meter);
+        meter.release(bytes_of(chosen.get(count..).unwrap_or_default()));
+        chosen.truncate(count);
         Ok(has_more)
     }
 }
 
-fn cut(chosen: &mut Vec<Chosen>, count: usize, meter: &mut Meter) {
-    meter.release(bytes_of(chosen.get(count..).unwrap_or_default()));
-    chosen.truncate(count);
+/// The place of a value relative to a pivot. Different ranks are in the order of their values.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// It is 0 for a value that equals the pivot, and otherwise has the sign of their order. The
+    /// sooner they differ, the further it is from 0.
+    distance: isize,
+    /// The bytes from that difference on, padded with zeros, and their number.
+    next: [u128; RANK_BYTES / 16],
+    bytes: usize,
 }
 
-/// A sort by value, of which only the first `count` keys are needed.
+impl Rank {
+    fn of(value: &[u8], pivot: &[u8]) -> Rank {
+        let shared = shared_bytes(value, pivot);
+        let sign = value.get(shared).cmp(&pivot.get(shared)) as isize;
+        let bytes = RANK_BYTES.min(value.len() - shared);
+        let mut next = [[0; 16]; RANK_BYTES / 16];
+        next.as_flattened_mut()[..bytes].copy_from_slice(&value[shared..][..bytes]);
+        let distance = sign * (pivot.len() - shared + 1) as isize;
+        Rank { distance, next: next.map(u128::from_be_bytes), bytes }
+    }
+
+    /// Whether values of this rank can differ.
+    fn is_open(&self) -> bool {
+        self.bytes == RANK_BYTES
+    }
+}
+
+/// Returns the length of the common prefix.
+fn shared_bytes(one: &[u8], other: &[u8]) -> usize {
+    let blocks = one.as_chunks::<32>().0.iter().zip(other.as_chunks::<32>().0);
+    let start = 32 * blocks.take_while(|(a, b)| a == b).count();
+    start + one[start..].iter().zip(&other[start..]).take_while(|(a, b)| a == b).count()
+}
+
 struct ByValue<'a> {
     view: &'a View<'a>,
     query: &'a RangeQuery,
     at: i64,
-    count: usize,
 }
 
 impl ByValue<'_> {
-    fn sort(&self, all: Vec<Chosen>, meter: &mut Meter) -> Result<Vec<Chosen>, Stop> {
+    /// Sorts the keys at least as far as the first `count`.
+    fn sort(&self, all: &mut [Chosen], count: usize, meter: &mut Meter) -> Result<(), Stop> {
         let store = self.view.store;
         if meter.is_trial() && store.first_uncached(all.iter().map(Chosen::revision)).is_some() {
             return Err(Stop::Exceeded);
         }
-        let mut all = store.loading(all, Access::Lookup, Chosen::revision);
-        let mut runs = Vec::new();
-        while all.len() > 0 {
-            runs.push(self.next_run(&mut all, meter)?);
-        }
-        drop(all);
-        while runs.len() > 1 {
-            let mut unmerged = std::mem::take(&mut runs).into_iter();
-            while let Some(first) = unmerged.next() {
-                runs.push(match unmerged.next() {
-                    Some(second) => self.merge(first, second, meter)?,
-                    None => first,
-                });
+
+        let mut unsorted = Vec::from_iter((!all.is_empty()).then_some(0..all.len()));
+        while let Some(range) = unsorted.pop() {
+            let mut start = range.start;
+            let ranks = self.sort_by_rank(&mut all[range], meter)?;
+            for equal in ranks.chunk_by(|one, next| one.0 == next.0) {
+                if equal.len() > 1 && equal[0].0.is_open() && start < count {
+                    unsorted.push(start..start + equal.len());
+                }
+                start += equal.len();
             }
         }
-        Ok(runs.pop().unwrap_or_default())
+        Ok(())
     }
 
-    /// Sorts as many of the next keys as fit into memory.
-    fn next_run(
+    /// Sorts keys by their ranks, and returns those in the same order.
+    fn sort_by_rank(
         &self,
-        all: &mut impl Iterator<Item = Chosen>,
+        keys: &mut [Chosen],
         meter: &mut Meter,
-    ) -> Result<Vec<Chosen>, Stop> {
-        let mut run = Vec::new();
-        let mut bytes = 0;
-        while bytes < RUN_BYTES
-            && let Some(mut chosen) = all.next()
-        {
-            let mut kv = self.read(&chosen)?;
-            let length = kv.key.len() + kv.value.len();
-            let value = std::mem::take(&mut kv.value);
-            bytes += length + size_of::<(Bytes, Chosen)>();
-            if meter.is_trial() {
-                meter.add(0, length)?;
-            }
+    ) -> Result<Vec<(Rank, usize)>, Stop> {
+        let middle = keys.len() / 2;
+        let mut pivot = Bytes::new();
+        self.each_value(&mut keys[middle..=middle], meter, |value| pivot = value)?;
 
-            // Unlike a key from the index, this one includes its lease, as in etcd.
-            if self.query.keys_only && chosen.raw.0.is_empty() {
-                chosen.raw = kv.to_raw();
-                meter.add(0, chosen.raw.0.len())?;
+        let mut ranks = Vec::with_capacity(keys.len());
+        self.each_value(keys, meter, |value| ranks.push((Rank::of(&value, &pivot), ranks.len())))?;
+        ranks.sort_unstable_by(|a, b| self.order(&a.0, &b.0).then(a.1.cmp(&b.1)));
+
+        // Each key moves straight to its place, along the cycles of the permutation.
+        for first in 0..keys.len() {
+            let mut place = first;
+            loop {
+                let source = std::mem::replace(&mut ranks[place].1, place);
+                if source == first {
+                    break;
+                }
+                keys.swap(place, source);
+                place = source;
             }
-            run.push((value, chosen));
         }
-
-        run.sort_by(|(a, _), (b, _)| self.order(a, b));
-        let mut run: Vec<Chosen> = run.into_iter().map(|(_, chosen)| chosen).collect();
-        cut(&mut run, self.count, meter);
-        run.shrink_to_fit();
-        Ok(run)
+        Ok(ranks)
     }
 
-    fn merge(
-        &self,
-        first: Vec<Chosen>,
-        second: Vec<Chosen>,
-        meter: &mut Meter,
-    ) -> Result<Vec<Chosen>, ReadError> {
-        let mut merged = Vec::with_capacity(first.len() + second.len());
-        let mut runs = [first.into_iter(), second.into_iter()];
-        let head = |run: &[Chosen]| run.first().map(|first| self.read(first)).transpose();
-        let mut heads = [head(runs[0].as_slice())?, head(runs[1].as_slice())?];
-        while merged.len() < self.count
-            && let [Some(a), Some(b)] = &heads
-        {
-            let side = usize::from(self.order(&a.value, &b.value).is_gt());
-            merged.extend(runs[side].next());
-            heads[side] = head(runs[side].as_slice())?;
-        }
-        merged.extend(runs.into_iter().flatten());
-        cut(&mut merged, self.count, meter);
-        Ok(merged)
-    }
-
-    fn order(&self, a: &[u8], b: &[u8]) -> Ordering {
+    fn order(&self, a: &Rank, b: &Rank) -> Ordering {
         if self.query.order == SortOrder::Descend { b.cmp(a) } else { a.cmp(b) }
     }
 
-    fn read(&self, chosen: &Chosen) -> Result<KeyValue, ReadError> {
-        let raw = Values::new(self.view, self.query, self.at, 1).get(chosen.revision())?;
-        raw.decode().map_err(|_| {
-            let what = "a value is not a valid KeyValue message";
-            backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into()
-        })
+    /// Visits the values of some keys, and waits for the disk if necessary.
+    fn each_value(
+        &self,
+        mut keys: &mut [Chosen],
+        meter: &mut Meter,
+        mut visit: impl FnMut(Bytes),
+    ) -> Result<(), Stop> {
+        while !keys.is_empty() {
+            let next = keys.iter().take(PIECE_KEYS).map(Chosen::revision);
+            let ready = self.view.store.prepare(next, &mut Meter::default());
+            let piece = keys.split_off_mut(..ready).expect("only these keys can be ready");
+
+            let read = (self.query, self.at);
+            self.view.look_up_chosen(read, &revisions_of(piece), |position, found| {
+                let mut kv = decode(&found.into_raw()?)?;
+                if meter.is_trial() {
+                    meter.add(0, kv.key.len() + kv.value.len())?;
+                }
+                visit(std::mem::take(&mut kv.value));
+
+                // Unlike a key from the index, this one includes its lease, as in etcd.
+                let chosen = &mut piece[position];
+                if self.query.keys_only && chosen.raw.0.is_empty() {
+                    chosen.raw = kv.to_raw();
+                    meter.add(0, chosen.raw.0.len())?;
+                }
+                Ok::<_, Stop>(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use api::{ids::LeaseId, range::KeyRange};
+    use backend::mem::MemBackend;
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+    use crate::Store;
+
+    /// Generates values that share long prefixes, begin with each other, or differ only in zeros.
+    fn value() -> impl Strategy<Value = Vec<u8>> {
+        let run = (0..2_u8, prop_oneof![0..3_usize, 30..35_usize]);
+        vec(run, 0..5).prop_map(|runs| runs.iter().flat_map(|it| vec![it.0; it.1]).collect())
+    }
+
+    proptest! {
+        #[test]
+        fn values_are_sorted_as_a_stable_sort_of_all_their_bytes_would(
+            values in vec(value(), 0..60),
+            descends: bool,
+            limit in 0..20_usize,
+        ) {
+            let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
+            let key = |number: usize| Bytes::from(format!("{number:02}"));
+            let mut expected = Vec::from_iter((0..).map(key).zip(values.into_iter().map(Bytes::from)));
+            let mut ops = Vec::new();
+            let mut txn = store.write(&mut ops);
+            for (key, value) in expected.clone() {
+                let _ = txn.put(key, value, LeaseId(0));
+            }
+            let _ = txn.end();
+
+            expected.sort_by(|a, b| if descends { b.1.cmp(&a.1) } else { a.1.cmp(&b.1) });
+            expected.truncate(if limit == 0 { usize::MAX } else { limit });
+            let query = RangeQuery {
+                target: SortTarget::Value,
+                order: if descends { SortOrder::Descend } else { SortOrder::Ascend },
+                limit: limit as i64,
+                ..RangeQuery::new(KeyRange::From(key(0)))
+            };
+            let found = store.range(&query).unwrap().kvs.into_iter().map(|kv| kv.decode().unwrap());
+            prop_assert_eq!(Vec::from_iter(found.map(|kv| (kv.key, kv.value))), expected);
+        }
     }
 }

@@ -156,6 +156,7 @@ impl History for Store {
         max_revisions: usize,
         max_bytes: usize,
         is_watched: &dyn Fn(&[u8]) -> bool,
+        with_prev: bool,
     ) -> Result<Vec<Changes>, HistoryError> {
         self.check_readable(from)?;
         let mut bytes = 0;
@@ -171,7 +172,8 @@ impl History for Store {
 
         for change in &mut found {
             let is_kept = |it: &&Event| it.kind == EventKind::Delete || is_watched(&it.key);
-            change.events = change.events.iter().filter(is_kept).cloned().collect();
+            let strip = |it: &Event| Event { prev: it.prev.filter(|_| with_prev), ..it.clone() };
+            change.events = change.events.iter().filter(is_kept).map(strip).collect();
         }
         Ok(found)
     }
@@ -210,12 +212,14 @@ impl History for Store {
         Iterator::find(&mut revisions, |revision| revision.main < self.cached_from)
     }
 
-    fn value(&self, at: Revision) -> Result<Option<RawKeyValue>, HistoryError> {
-        self.value_reads.set(self.value_reads.get() + 1);
+    fn values(&self, at: &[Revision], _: usize) -> Result<Vec<Option<RawKeyValue>>, HistoryError> {
         if self.has_corrupt_values {
             return Err(HistoryError::Failed("corrupt".into()));
         }
-        Ok(self.values.get(&at).cloned())
+        // Returning fewer than are asked for stands for the limit on their size.
+        let values = Vec::from_iter(at.iter().take(3).map(|at| self.values.get(at).cloned()));
+        self.value_reads.set(self.value_reads.get() + values.len());
+        Ok(values)
     }
 }
 

@@ -22,14 +22,18 @@ const FIRST_BATCH_BYTES: usize = 8 << 10;
 /// each, which the CPU does not predict. Leaves that were written together are mostly adjacent.
 #[inline]
 pub(super) fn prefetch_next_leaf(key: &[u8], row: &[u8], page_bytes: usize) {
-    const LINE_BYTES: usize = 64;
     // A longer row has pages of its own.
-    if row.len() > page_bytes / 2 {
-        return;
+    if row.len() <= page_bytes / 2 {
+        prefetch(key.as_ptr().wrapping_add(page_bytes), key.len() + row.len());
     }
+}
 
-    for offset in (0..key.len() + row.len() + LINE_BYTES).step_by(LINE_BYTES) {
-        let _line = key.as_ptr().wrapping_add(page_bytes + offset);
+/// Asks the CPU for some bytes at any address, without waiting for them.
+#[inline]
+pub(super) fn prefetch(start: *const u8, bytes: usize) {
+    const LINE_BYTES: usize = 64;
+    for offset in (0..bytes + LINE_BYTES).step_by(LINE_BYTES) {
+        let _line = start.wrapping_add(offset);
         #[cfg(target_arch = "x86_64")]
         // SAFETY: every x86-64 CPU has this instruction, and it ignores an invalid address.
         unsafe {

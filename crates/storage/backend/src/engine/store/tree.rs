@@ -80,7 +80,7 @@ impl<'t> Tree<'t> {
     pub(super) fn can_free(&self, entry: Entry<'_>) -> bool {
         let overflow = || {
             let first = u64::from_le_bytes(*entry.rest.first_chunk()?);
-            let page = self.view.page(&self.extent(first)?)?;
+            let page = self.page(first)?;
             let bytes = (u32_at(page, OVERFLOW_PAGES) as usize).checked_mul(page.len())?;
             let is_valid = u64_at(page, 0) == first && u16_at(page, KIND) == OVERFLOW && bytes > 0;
             self.pages(first, bytes).filter(|_| is_valid)
@@ -124,15 +124,21 @@ impl<'t> Tree<'t> {
             .then_some(start..end)
     }
 
+    /// Returns a page without touching it.
+    #[inline]
+    pub(super) fn page(&self, page: u64) -> Option<&'t [u8]> {
+        self.view.page(&self.extent(page)?)
+    }
+
     /// Reads a page of a level, where the leaves have level 1. This waits if the page is not in
     /// memory.
     pub(super) fn node(&self, page: u64, level: usize) -> Option<Node<'t>> {
-        Node::of(self.view.page(&self.extent(page)?)?, level)
+        Node::of(self.page(page)?, level)
     }
 
     /// Works like [`Tree::node`], and verifies the page's header and the places of its entries.
     pub(super) fn checked_node(&self, page: u64, level: usize) -> Option<Node<'t>> {
-        Node::checked(self.view.page(&self.extent(page)?)?, page, level)
+        Node::checked(self.page(page)?, page, level)
     }
 }
 
@@ -145,7 +151,8 @@ pub(super) struct Node<'t> {
 }
 
 impl<'t> Node<'t> {
-    fn of(bytes: &'t [u8], level: usize) -> Option<Node<'t>> {
+    #[inline]
+    pub(super) fn of(bytes: &'t [u8], level: usize) -> Option<Node<'t>> {
         let kind = if level == 1 { LEAF } else { BRANCH };
         let offsets = bytes.get(HEADER..u16_at(bytes, OFFSETS_END).into())?.as_chunks().0;
         (u16_at(bytes, KIND) & (BRANCH | LEAF) == kind).then_some(Node { bytes, offsets })
@@ -178,6 +185,12 @@ impl<'t> Node<'t> {
     /// Returns the number of remaining entries.
     pub(super) fn entries(&self) -> usize {
         self.offsets.len()
+    }
+
+    /// Returns one of the remaining entries.
+    #[inline]
+    pub(super) fn get(&self, position: usize) -> Option<Entry<'t>> {
+        self.entry(*self.offsets.get(position)?)
     }
 
     /// Returns the space that all entries of a verified page take, with their offsets.

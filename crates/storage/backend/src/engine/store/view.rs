@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, sync::atomic::Ordering};
 
+use api::ids::Revision;
+
 use super::{
     LmdbRead, PIECES,
     ahead::{Ahead, prefetch_next_leaf},
@@ -10,9 +12,10 @@ use super::{
     provenance,
 };
 use crate::{
-    Bucket, Compressed, Error, KEY_BYTES_MAX, Provenance, ReadTx, Stored, Visit,
+    Bucket, Compressed, Error, KEY_BYTES_MAX, Provenance, ReadTx, Stored, StoredValues, Visit,
     backend::start_of,
     engine::{lz4, seal::Encoding},
+    schema::key::RevisionKey,
 };
 
 impl ReadTx for LmdbRead {
@@ -26,36 +29,9 @@ impl ReadTx for LmdbRead {
         self.find(bucket as usize, bucket, key)?.map(|row| self.open(bucket, key, row)).transpose()
     }
 
-    fn get_stored(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored<'_>>, Error> {
-        if key.is_empty() || long::is_long(key) || self.plain.has(bucket, key) {
-            return Ok(self.get(bucket, key)?.map(Stored::Plain));
-        }
-        let Some(row) = self.find(bucket as usize, bucket, key)? else { return Ok(None) };
-        let whole = match self.file.seals.open_encoded(bucket, key, row) {
-            Some((value, Encoding::Plain)) => Some(Stored::Plain(Cow::Borrowed(value))),
-            Some((value, Encoding::Compressed)) => {
-                Compressed::copy_of(value).map(Stored::Compressed)
-            }
-            None => None,
-        };
-        // Any other row is in pieces, or corrupt.
-        whole.map_or_else(|| self.open(bucket, key, row).map(Stored::Plain), Ok).map(Some)
-    }
-
-    fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Error> {
-        if !key.is_empty() && !long::is_long(key) && !self.plain.has(bucket, key) {
-            let row = self.find(bucket as usize, bucket, key)?;
-            let seals = &self.file.seals;
-            let length = row.and_then(|row| match seals.open_encoded(bucket, key, row) {
-                Some((value, Encoding::Plain)) => Some(value.len()),
-                Some((value, Encoding::Compressed)) => lz4::length(value),
-                None => Head::open(seals, bucket, key, row).map(Head::value_bytes),
-            });
-            if length.is_some() {
-                return Ok(length);
-            }
-        }
-        Ok(self.get(bucket, key)?.map(|value| value.len()))
+    fn values<'t>(&'t self, revisions: &'t [Revision]) -> StoredValues<'t> {
+        let rows = self.search(revisions).into_iter().zip(revisions);
+        Box::new(rows.map(|(row, revision)| self.stored(RevisionKey::new(*revision, false), row)))
     }
 
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
@@ -132,6 +108,52 @@ impl LmdbRead {
         Ok(row)
     }
 
+    /// Verifies the row of a revision, which a search may have found already.
+    #[inline]
+    fn stored<'t>(
+        &'t self,
+        key: RevisionKey,
+        row: Option<&'t [u8]>,
+    ) -> Result<Option<Stored<'t>>, Error> {
+        let bucket = Bucket::Key;
+        let find = || self.find(bucket as usize, bucket, &key);
+        let Some(row) = row.map_or_else(find, |row| Ok(Some(row)))? else { return Ok(None) };
+        if self.plain.has(bucket, &key) {
+            return Ok(Some(Stored::Plain(Cow::Borrowed(row))));
+        }
+
+        let seals = &self.file.seals;
+        let stored = match seals.open_encoded(bucket, &key, row) {
+            Some((value, Encoding::Plain)) => Some(Stored::Plain(Cow::Borrowed(value))),
+            Some((value, Encoding::Compressed)) => Compressed::new(value).map(Stored::Compressed),
+            None => Head::open(seals, bucket, &key, row).map(|head| Stored::InPieces {
+                length: head.value_bytes(),
+                tx: self,
+                key,
+            }),
+        };
+        stored.map(Some).ok_or_else(|| self.corrupt_row(bucket, &key))
+    }
+
+    /// Works like [`LmdbRead::open`], but only lends the value, which saves allocating it.
+    #[inline]
+    fn lend<T>(
+        &self,
+        (bucket, key, row): (Bucket, &[u8], &[u8]),
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<T, Error> {
+        if self.plain.has(bucket, key) {
+            return Ok(read(row));
+        }
+        match self.file.seals.open_encoded(bucket, key, row) {
+            Some((value, Encoding::Plain)) => Ok(read(value)),
+            Some((value, Encoding::Compressed)) => {
+                lz4::with_decompressed(value, read).ok_or_else(|| self.corrupt_row(bucket, key))
+            }
+            None => Ok(read(&self.open(bucket, key, row)?)),
+        }
+    }
+
     fn scan_with(
         &self,
         mut ahead: Ahead<'_>,
@@ -166,7 +188,7 @@ impl LmdbRead {
                     return Ok(());
                 }
             }
-            if visit(key, &self.open(bucket, key, row)?).is_break() {
+            if self.lend((bucket, key, row), |value| visit(key, value))?.is_break() {
                 return Ok(());
             }
         }

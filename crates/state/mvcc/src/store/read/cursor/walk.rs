@@ -7,7 +7,7 @@ use api::kv::RawKeyValue;
 use crate::{
     RangeQuery, SortOrder, Store,
     index::{Bounds, Entry},
-    store::read::{Chosen, key_only, visible, wanted},
+    store::read::{Chosen, keys::KeyEncoder, visible, wanted},
 };
 
 /// The most keys that a walk visits.
@@ -43,7 +43,7 @@ pub(super) fn walk(
         chosen: Vec::with_capacity(keys),
         bytes: 0,
         visited: 0,
-        key_buffer: Vec::new(),
+        encoder: KeyEncoder::new(true),
         stop: None,
     };
     let is_descending = query.order == SortOrder::Descend;
@@ -87,7 +87,7 @@ struct Walker<'a> {
     /// The size of the chosen keys, if the query is for keys only.
     bytes: usize,
     visited: usize,
-    key_buffer: Vec<u8>,
+    encoder: KeyEncoder,
     stop: Option<EarlyStop>,
 }
 
@@ -109,7 +109,7 @@ impl Walker<'_> {
             return ControlFlow::Break(());
         }
         let raw = match self.query.keys_only {
-            true => key_only(entry.key_in(&mut self.key_buffer), &version),
+            true => self.encoder.encode(entry, &version),
             false => RawKeyValue::default(),
         };
         self.bytes += raw.0.len();

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use api::ids::Revision;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
@@ -84,21 +85,21 @@ fn values_that_are_left_compressed_decompress_to_what_was_stored() {
     let ops = [put(1, 2100, 30), put(2, 2100, 100), put(3, 90_000, 30), put(4, 90_000, 0)];
     store.commit(&ops).unwrap();
     let view = store.read().unwrap();
+    let revisions = [1, 2, 3, 4, 5].map(|main| Revision { main, sub: 0 });
+    let mut values = view.values(&revisions).map(Result::unwrap);
     for (op, is_compressed) in ops.iter().zip([true, false, false, true]) {
-        let Op::Put { key, value, .. } = op else { unreachable!() };
-        let mut out = bytes::BytesMut::from("before");
-        let stored = view.get_stored(Bucket::Key, key).unwrap().unwrap();
+        let value = op.value().unwrap();
+        let stored = values.next().unwrap().unwrap();
+        assert_eq!(stored.length(), value.len());
         assert_eq!(matches!(stored, Stored::Compressed(_)), is_compressed);
-        match stored {
-            Stored::Plain(plain) => out.extend_from_slice(&plain),
-            Stored::Compressed(compressed) => {
-                assert_eq!(compressed.length(), value.len());
-                compressed.append_to(&mut out).unwrap();
-            }
+        if let Stored::Compressed(compressed) = &stored {
+            let mut out = bytes::BytesMut::from("before");
+            compressed.copy().append_to(&mut out).unwrap();
+            assert!(out == [&b"before"[..], value].concat());
         }
-        assert!(out == [&b"before"[..], &value[..]].concat());
+        assert!(stored.unpack().unwrap() == value);
     }
-    assert!(view.get_stored(Bucket::Key, &key(5)).unwrap().is_none());
+    assert!(values.next().unwrap().is_none());
 }
 
 #[test]
@@ -134,7 +135,7 @@ fn a_changed_byte_of_a_compressed_row_is_detected() {
     store.commit(&[put(1, 1000, 1), put(2, 100_000, 30)]).unwrap();
     let file = store.file();
     let rows = file.buckets(0)[Bucket::Key as usize];
-    for key in [key(1), key(2)] {
+    for (key, main) in [(key(1), 1), (key(2), 2)] {
         let row = rows.get(&file.env.read_txn().unwrap(), &key).unwrap().unwrap().to_vec();
         assert!(row.len() < 50);
         for at in 0..row.len() {
@@ -142,8 +143,11 @@ fn a_changed_byte_of_a_compressed_row_is_detected() {
             changed[at] ^= 1;
             file.write(|txn| rows.put(txn, &key, &changed)).unwrap();
             assert!(store.read().unwrap().get(Bucket::Key, &key).unwrap_err().is_corruption());
+            let revisions = [Revision { main, sub: 0 }; 3];
+            let is_corrupt =
+                |value: Result<_, crate::Error>| value.is_err_and(|it| it.is_corruption());
             assert!(
-                store.read().unwrap().get_stored(Bucket::Key, &key).unwrap_err().is_corruption()
+                store.read().unwrap().values(&revisions).map(|it| it.map(drop)).all(is_corrupt)
             );
         }
     }
