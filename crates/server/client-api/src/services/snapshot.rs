@@ -20,6 +20,7 @@ use backend::{schema, snapshot::DbSnapshot};
 use bytes::Bytes;
 use config::GoDuration;
 use executor::{LargeResponse, priority};
+use futures_util::stream::{self, FlatMap, StreamExt as _};
 use go_text::size;
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
@@ -28,8 +29,9 @@ use member_runtime::disk::{self, StoreHandle, space};
 
 use super::{Result, failure};
 
-/// The number of messages that may wait for the connection.
-const QUEUED_MAX: usize = 8;
+/// The number of messages that are handed to the connection together, which wakes its thread and
+/// the client once for all of them. One such batch may wait for the connection.
+const BATCH_MESSAGES: usize = 8;
 
 /// A transfer is aborted if its client reads nothing for this long while it is in the way of
 /// another snapshot or of a defragmentation.
@@ -46,6 +48,8 @@ const TOO_SLOW: &str = "snapshot aborted: the download was so slow that it preve
                         space in the backend from being reused; request a new snapshot";
 
 type Message = Result<SnapshotResponse>;
+type Batch = Vec<Message>;
+type Unbatched = stream::Iter<std::vec::IntoIter<Message>>;
 
 /// Starts a snapshot of the applied state, which includes the v2 keys if `with_v2` is set. Waits
 /// while too many snapshots are in progress.
@@ -57,7 +61,7 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
     }
     let permit = handle.snapshots.clone().acquire_owned().await;
     let permit = permit.expect("the semaphore is never closed");
-    let (sender, receiver) = mpsc::channel(QUEUED_MAX);
+    let (sender, receiver) = mpsc::channel(1);
     let handle = handle.clone();
     let abort_reason = AbortReason::default();
     let work = {
@@ -76,13 +80,17 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
         );
         // The queue is empty, so this cannot fail.
         let message = format!("failed to start a thread for the snapshot: {error}");
-        let _ = sender.try_send(Err(failure(Code::Unavailable, message)));
+        let _ = sender.try_send(vec![Err(failure(Code::Unavailable, message))]);
     }
-    Messages { received: ReceiverStream::new(receiver), abort_reason, _long: long }
+    Messages {
+        received: ReceiverStream::new(receiver).flat_map(stream::iter),
+        abort_reason,
+        _long: long,
+    }
 }
 
 pub(crate) struct Messages {
-    received: ReceiverStream<Message>,
+    received: FlatMap<ReceiverStream<Batch>, Unbatched, fn(Batch) -> Unbatched>,
     abort_reason: AbortReason,
     _long: Option<LargeResponse>,
 }
@@ -99,16 +107,12 @@ impl Stream for Messages {
         }
         next
     }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.received.size_hint().0, None)
-    }
 }
 
 /// Sends the snapshot and logs the outcome.
 fn send(
     handle: &StoreHandle,
-    sender: &mpsc::Sender<Message>,
+    sender: &mpsc::Sender<Batch>,
     abort_reason: &AbortReason,
     with_v2: bool,
 ) {
@@ -134,7 +138,7 @@ fn send(
         Err(error) => {
             conditions::event!(ERROR, Snapshot, %error, "failed to create a database snapshot");
             // This fails only if the client has disconnected.
-            let _ = sender.blocking_send(Err(failure(Code::Unknown, error.to_string())));
+            let _ = sender.blocking_send(vec![Err(failure(Code::Unknown, error.to_string()))]);
         }
     }
 }
@@ -170,7 +174,7 @@ impl SlowWarning {
 /// Sends the snapshot from a new read transaction, and returns the size of the file.
 fn send_view(
     handle: &StoreHandle,
-    sender: &mpsc::Sender<Message>,
+    sender: &mpsc::Sender<Batch>,
     abort_reason: &AbortReason,
     with_v2: bool,
 ) -> Result<u64, backend::Error> {
@@ -187,10 +191,15 @@ fn send_view(
         "sending database snapshot to client"
     );
 
-    let post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
+    let mut batch = Batch::new();
+    let mut post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
         let header = handle.status.optional_header();
         let response = SnapshotResponse { header, remaining_bytes, blob, version: version.clone() };
-        deliver(handle, &*view, sender, abort_reason, Ok(response))
+        batch.push(Ok(response));
+        if batch.len() < BATCH_MESSAGES && remaining_bytes > 0 {
+            return Ok(());
+        }
+        deliver(handle, &*view, sender, abort_reason, std::mem::take(&mut batch))
     };
 
     let mut hash = digest::Context::new(&digest::SHA256);
@@ -218,13 +227,13 @@ fn send_view(
     Ok(total)
 }
 
-/// Waits until the client takes a message. It gives up on a client that holds up other work.
+/// Waits until the client takes a batch. It gives up on a client that holds up other work.
 fn deliver(
     handle: &StoreHandle,
     view: &dyn backend::ReadTx,
-    sender: &mpsc::Sender<Message>,
+    sender: &mpsc::Sender<Batch>,
     abort_reason: &AbortReason,
-    mut message: Message,
+    mut batch: Batch,
 ) -> io::Result<()> {
     let is_in_the_way =
         || handle.snapshots.available_permits() == 0 || space::defrag::is_requested(handle);
@@ -233,7 +242,7 @@ fn deliver(
         if space::keeper::pins_too_much(handle, view) {
             break TOO_SLOW;
         }
-        match handle.tasks.block_on(sender.send_timeout(message, CHECK_INTERVAL)) {
+        match handle.tasks.block_on(sender.send_timeout(batch, CHECK_INTERVAL)) {
             Ok(()) => return Ok(()),
             Err(SendTimeoutError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
             Err(SendTimeoutError::Timeout(_))
@@ -241,7 +250,7 @@ fn deliver(
             {
                 break STALLED;
             }
-            Err(SendTimeoutError::Timeout(kept)) => message = kept,
+            Err(SendTimeoutError::Timeout(kept)) => batch = kept,
         }
     };
 
