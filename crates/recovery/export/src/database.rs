@@ -4,7 +4,7 @@
 use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 
 use backend::{
-    Backend, Bucket, Op, ReadTx, Visit,
+    Backend, Bucket, Op, ReadTx, Visit, VisitLengths,
     bbolt::{self, Checksum, Mark},
     mem::MemBackend,
     snapshot::{CHUNK_BYTES, DbSnapshot},
@@ -71,8 +71,8 @@ fn write_file(
     let changed = Changed { view, buckets, copy: copy.read()? };
 
     let mut read = 0;
-    let snapshot = DbSnapshot::plan_observed(&changed, false, &mut |_, key, value| {
-        read += key.len() + value.len();
+    let snapshot = DbSnapshot::plan_with_progress(&changed, false, &mut |bytes| {
+        read += bytes;
         if mark.is_some() && read >= CHUNK_BYTES {
             read = 0;
             progress(0, 0).map_err(bbolt::Error::from)?;
@@ -87,7 +87,9 @@ fn write_file(
     let mut behind = WriteBehind::paced(snapshot.bytes());
     let mut checksum = Checksum::default();
     snapshot.write(&mut |chunk| {
-        checksum.add(&chunk);
+        if mark.is_some() {
+            checksum.add(&chunk);
+        }
         file.write_at(&chunk, written)?;
         written += chunk.len() as u64;
         file.write_behind(&mut behind, written)?;
@@ -127,6 +129,14 @@ impl ReadTx for Changed<'_> {
         visit: &mut Visit<'_>,
     ) -> Result<(), backend::Error> {
         self.of(bucket).scan(bucket, from, visit)
+    }
+
+    fn scan_lengths(
+        &self,
+        bucket: Bucket,
+        visit: &mut VisitLengths<'_>,
+    ) -> Result<(), backend::Error> {
+        self.of(bucket).scan_lengths(bucket, visit)
     }
 
     fn forget(&self) {

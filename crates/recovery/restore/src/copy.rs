@@ -14,7 +14,7 @@ use std::{
 
 use backend::{
     Backend, Bucket, ValueOrDigest,
-    bbolt::{Db, Plan, Source, Writer},
+    bbolt::{Cursor, Db, Plan, Source, Writer},
 };
 use vfs::os::WriteBehind;
 
@@ -65,17 +65,21 @@ impl<S: Source> Rows for Db<S> {
 
     fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         let Some(bucket) = self.bucket(bucket)? else { return Ok(()) };
-        let mut cursor = bucket.cursor();
-        while let Some(entry) = cursor.next()? {
-            if entry.is_bucket {
-                return Err(Error::other(
-                    "the database contains a nested bucket, which is not supported",
-                ));
-            }
-            visit(entry.key, entry.value)?;
-        }
-        Ok(())
+        visit_all(bucket.cursor(), visit)
     }
+}
+
+/// Is not generic, so that it is not compiled with a caller that is optimized for size.
+fn visit_all(mut cursor: Cursor<'_>, visit: &mut Visit<'_>) -> Result<(), Error> {
+    while let Some(entry) = cursor.next()? {
+        if entry.is_bucket {
+            return Err(Error::other(
+                "the database contains a nested bucket, which is not supported",
+            ));
+        }
+        visit(entry.key, entry.value)?;
+    }
+    Ok(())
 }
 
 /// Only the buckets that etcd has are copied from a backend.
@@ -217,19 +221,30 @@ fn feed(
         let edit = edits.get(&name).unwrap_or(&nothing);
         let mut edited = edit.entries.iter().peekable();
         if let Some(db) = db.filter(|_| !edit.clear) {
-            let mut add = |stored: &[u8], value: &[u8]| -> Result<(), Error> {
+            let mut add = |stored: &[u8], value: ValueOrDigest<'_>| -> Result<(), Error> {
                 while let Some((key, value)) = edited.next_if(|(key, _)| &key[..] < stored) {
                     put(writer, key, value.as_deref())?;
                 }
-                let edit = edited.next_if(|(key, _)| &key[..] == stored);
-                put(writer, stored, edit.map_or(Some(value), |(_, value)| value.as_deref()))
+                match (edited.next_if(|(key, _)| &key[..] == stored), value) {
+                    (Some((_, value)), _) => put(writer, stored, value.as_deref()),
+                    (None, ValueOrDigest::Value(value)) => put(writer, stored, Some(value)),
+                    (None, digest) => {
+                        writer.measure_entry(stored, digest.bytes()).map_err(Error::other)
+                    }
+                }
             };
             if name.as_slice() == Bucket::Key.name().as_bytes()
                 && let Some(check) = check.take()
             {
-                scan_lengths(db, check, &mut add)?;
+                db.scan_with_digests(&mut |stored, scanned| {
+                    check(
+                        stored,
+                        if let ValueOrDigest::Value(value) = scanned { value } else { b"" },
+                    )?;
+                    add(stored, scanned)
+                })?;
             } else {
-                db.scan(&name, &mut add)?;
+                db.scan(&name, &mut |key, value| add(key, ValueOrDigest::Value(value)))?;
             }
         }
 
@@ -238,21 +253,6 @@ fn feed(
         }
     }
     Ok(())
-}
-
-/// Passes each row of the key bucket to `check` and to `add`. The first pass uses only the lengths
-/// of values, so `add` gets zeros in place of a value that would have to be fetched.
-fn scan_lengths(db: &dyn Rows, check: &mut Visit<'_>, add: &mut Visit<'_>) -> Result<(), Error> {
-    let mut zeros: Vec<u8> = Vec::new();
-    db.scan_with_digests(&mut |stored, scanned| {
-        if let ValueOrDigest::Value(value) = scanned {
-            check(stored, value)?;
-            return add(stored, value);
-        }
-        check(stored, b"")?;
-        zeros.resize(zeros.len().max(scanned.bytes()), 0);
-        add(stored, &zeros[..scanned.bytes()])
-    })
 }
 
 fn put(writer: &mut Writer<'_>, key: &[u8], value: Option<&[u8]>) -> Result<(), Error> {

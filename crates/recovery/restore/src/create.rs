@@ -27,7 +27,7 @@ use api::{
 use backend::{
     Bucket, Op,
     schema::{self, key::RevisionKey, meta},
-    snapshot::key_value,
+    snapshot::record,
 };
 use backup::succession::Installation;
 use bytes::Bytes;
@@ -105,15 +105,13 @@ impl<'a> NewData<'a> {
         cluster: &Membership,
         bump: Option<impl FnOnce(i64) -> i64>,
     ) -> Result<NewData<'a>, Error> {
-        let mut revision = compacted_revision(source)?;
+        let compacted = compacted_revision(source)?;
         let alarms = alarms_of_others(source, cluster)?;
         // The row of a bump is the last one whatever its revision, so one pass finds both the
         // layout and the latest revision.
         let draft = edits(cluster, bump.is_some().then_some(BUMPED_MAX), &alarms)?;
-        let mut copy = Copy::plan_checked(Some(source), draft, &mut |key, value| {
-            revision = revision.max(key_value(key, &Bytes::copy_from_slice(value))?.0.main);
-            Ok(())
-        })?;
+        let (mut copy, last_row) = plan(source, draft)?;
+        let revision = compacted.max(last_row);
         copy.edits = edits(cluster, bump.map(|bump| bump(revision)), &alarms)?;
         Ok(NewData { revision, copy, alarms })
     }
@@ -128,6 +126,16 @@ impl<'a> NewData<'a> {
         self.copy.write(&files.snap_dir.join("db"), files.reporter)?;
         files.complete(v2, &self.alarms)
     }
+}
+
+/// Plans a copy, validates the key-values, and returns the revision of the last one.
+fn plan(source: &dyn Rows, edits: BTreeMap<Vec<u8>, Edit>) -> Result<(Copy<'_>, i64), Error> {
+    let mut revision = 0;
+    let copy = Copy::plan_checked(Some(source), edits, &mut |key, value| {
+        revision = revision.max(record(key, value)?.0.main);
+        Ok(())
+    })?;
+    Ok((copy, revision))
 }
 
 /// The member whose files a restore writes. The caller creates and syncs `snap_dir` and the parent

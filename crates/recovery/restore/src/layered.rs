@@ -92,7 +92,7 @@ impl Backend for Layered {
 
 struct LayeredRead<'a> {
     /// The `key` bucket of the snapshot.
-    rows: backend::bbolt::Bucket<'a, DbFile>,
+    rows: backend::bbolt::Bucket<'a>,
     changes: Box<dyn ReadTx + 'a>,
 }
 

@@ -21,6 +21,7 @@ pub mod snapshot;
 mod source;
 mod start;
 mod state;
+mod summary;
 mod time;
 
 pub use error::Error;
@@ -29,6 +30,7 @@ pub use seed::Founder;
 pub use source::Source;
 pub use start::{NewMember, Start};
 pub use state::{Keys, State};
+pub use summary::Summary;
 pub use time::{lacks_zone, now_ms, parse as parse_time};
 
 /// Receives each further amount of work that a step has done. The step ends when this is dropped.

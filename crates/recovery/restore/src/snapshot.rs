@@ -23,8 +23,6 @@ pub(crate) enum HashCheck<'a> {
     },
 }
 
-const BUFFER_BYTES: usize = 1 << 20;
-
 /// A database is a whole number of sectors, so a remainder of 32 bytes is the hash.
 pub const SECTOR_BYTES: u64 = 512;
 
@@ -190,10 +188,10 @@ pub(crate) fn without_hash(
 fn hash(file: &DbFile, len: u64, reporter: Reporter) -> std::io::Result<digest::Digest> {
     let mut progress = (reporter.begin)("checking the hash", len);
     let mut context = Context::new(&SHA256);
-    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut buffer = vec![0; file.buffer_bytes()];
     let mut at = 0;
     while at < len {
-        let count = (len - at).min(BUFFER_BYTES as u64) as usize;
+        let count = (len - at).min(buffer.len() as u64) as usize;
         file.read_at(at, &mut buffer[..count])?;
         context.update(&buffer[..count]);
         at += count as u64;

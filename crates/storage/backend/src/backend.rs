@@ -170,6 +170,7 @@ pub(crate) fn start_of(main: i64) -> Vec<u8> {
 }
 
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
+pub type VisitLengths<'a> = dyn FnMut(&[u8], usize) -> ControlFlow<()> + 'a;
 pub type VisitWithDigests<'a> = dyn FnMut(&[u8], ValueOrDigest<'_>) -> ControlFlow<()> + 'a;
 /// The result of [`ReadTx::values`]. A revision without a put has `None`.
 pub type StoredValues<'t> = Box<dyn Iterator<Item = Result<Option<Stored<'t>>, Error>> + 't>;
@@ -202,6 +203,12 @@ pub trait ReadTx {
     /// ahead.
     fn scan_few(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         self.scan(bucket, from, visit)
+    }
+
+    /// Scans a whole bucket for the lengths of its values. It verifies each row, but need not
+    /// decompress it.
+    fn scan_lengths(&self, bucket: Bucket, visit: &mut VisitLengths<'_>) -> Result<(), Error> {
+        self.scan(bucket, b"", &mut |key, value| visit(key, value.len()))
     }
 
     /// Scans [`Bucket::Key`], but does not read the values whose digests are known.

@@ -28,7 +28,7 @@ pub struct DbSum(u32);
 
 impl DbSum {
     pub fn add(&mut self, bytes: &[u8]) {
-        self.0 = crc32c::crc32c_append(self.0, bytes);
+        self.0 = crate::crc::append(self.0, bytes);
     }
 
     pub fn of(fs: &dyn Fs, db: &Path) -> io::Result<DbSum> {

@@ -30,7 +30,7 @@ mod window;
 
 pub use backend::{
     Access, Backend, CopySize, Defragmented, LOAD_BYTES, ReadTx, Size, StoredValues, Visit,
-    VisitWithDigests, to_bytes,
+    VisitLengths, VisitWithDigests, to_bytes,
 };
 pub use bucket::{Bucket, Generated, Op};
 pub use corruption::CorruptRow;

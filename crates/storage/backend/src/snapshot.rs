@@ -8,6 +8,7 @@
 //! - An imported file is untrusted. Every entry of the `key` bucket is validated, and the first
 //!   invalid one fails the import.
 
+mod file_store;
 mod import;
 mod stream;
 #[cfg(test)]
@@ -20,7 +21,8 @@ use bytes::{Bytes, BytesMut};
 
 use crate::{Backend, Bucket, Error, Op, ReadTx, mem::MemBackend};
 
-pub use import::{Import, import, import_v2, key_value, revision_record};
+pub use file_store::FileStore;
+pub use import::{Import, import, import_v2, key_value, record, revision_record};
 pub use stream::Stream;
 
 /// The size of every chunk except the last, as in etcd's `Maintenance.Snapshot`.
@@ -50,7 +52,7 @@ impl<'t> DbSnapshot<'t> {
 
     /// Works like [`DbSnapshot::plan`], but includes [`Bucket::V2`].
     pub fn plan_with_v2(tx: &'t dyn ReadTx) -> Result<DbSnapshot<'t>, Error> {
-        DbSnapshot::plan_observed(tx, true, &mut |_, _, _| Ok(()))
+        DbSnapshot::plan_with_progress(tx, true, &mut |_| Ok(()))
     }
 
     /// Works like [`DbSnapshot::plan`], but periodically calls `pause` with the bytes read since
@@ -60,13 +62,31 @@ impl<'t> DbSnapshot<'t> {
         pause: &mut dyn FnMut(usize),
     ) -> Result<DbSnapshot<'t>, Error> {
         let mut piece = 0;
-        DbSnapshot::plan_observed(tx, false, &mut |_, key, value| {
-            piece += key.len() + value.len();
+        DbSnapshot::plan_with_progress(tx, false, &mut |bytes| {
+            piece += bytes;
             if piece >= PIECE_BYTES {
                 pause(std::mem::take(&mut piece));
             }
             Ok(())
         })
+    }
+
+    /// Computes the layout, and passes the size of each row to `progress`, which may cancel it.
+    pub fn plan_with_progress(
+        tx: &'t dyn ReadTx,
+        with_v2: bool,
+        progress: &mut dyn FnMut(usize) -> Result<(), Error>,
+    ) -> Result<DbSnapshot<'t>, Error> {
+        let plan = Pass::run(Writer::measure(), tx, with_v2, |pass, bucket| {
+            tx.scan_lengths(bucket, &mut |key, value_bytes| {
+                let bytes = key.len() + value_bytes;
+                pass.row(bytes, |writer| {
+                    writer.measure_entry(key, value_bytes)?;
+                    progress(bytes)
+                })
+            })
+        })?;
+        Ok(DbSnapshot { tx, with_v2, plan })
     }
 
     /// Computes the layout, and passes each row to `observe`.
@@ -75,9 +95,7 @@ impl<'t> DbSnapshot<'t> {
         with_v2: bool,
         observe: &mut Observe<'_>,
     ) -> Result<DbSnapshot<'t>, Error> {
-        let mut writer = Writer::measure();
-        feed(&mut writer, tx, with_v2, observe)?;
-        Ok(DbSnapshot { tx, with_v2, plan: writer.finish()? })
+        Ok(DbSnapshot { tx, with_v2, plan: feed(Writer::measure(), tx, with_v2, observe)? })
     }
 
     /// The exact size of the file.
@@ -90,47 +108,79 @@ impl<'t> DbSnapshot<'t> {
     pub fn write(&self, sink: &mut dyn FnMut(Bytes) -> io::Result<()>) -> Result<(), Error> {
         let mut chunks = Chunks { open: BytesMut::new(), sink };
         let mut pieces = |piece: &[u8]| chunks.add(piece);
-        let mut writer = Writer::stream(&self.plan, &mut pieces)?;
-        feed(&mut writer, self.tx, self.with_v2, &mut |_, _, _| Ok(()))?;
-        writer.finish()?;
+        let writer = Writer::stream(&self.plan, &mut pieces)?;
+        feed(writer, self.tx, self.with_v2, &mut |_, _, _| Ok(()))?;
         chunks.end().map_err(crate::bbolt::Error::from)?;
         Ok(())
     }
 }
 
-/// Passes every row to the writer once.
+/// Passes every row to the writer and to `observe`.
 fn feed(
-    writer: &mut Writer<'_>,
+    writer: Writer<'_>,
     tx: &dyn ReadTx,
     with_v2: bool,
     observe: &mut Observe<'_>,
-) -> Result<(), Error> {
-    let mut buckets = Bucket::ALL;
-    buckets.sort_by_key(|bucket| bucket.name());
-    let mut seen = 0;
-    let wanted = |bucket: &Bucket| bucket.is_of_etcd() || with_v2 && *bucket == Bucket::V2;
-
-    for bucket in buckets.into_iter().filter(wanted) {
-        writer.begin(bucket.name().as_bytes())?;
-        let mut result = Ok(());
+) -> Result<Plan, Error> {
+    Pass::run(writer, tx, with_v2, |pass, bucket| {
         tx.scan(bucket, b"", &mut |key, value| {
-            result = writer
-                .entry(key, value)
-                .map_err(Error::from)
-                .and_then(|()| observe(bucket, key, value));
+            pass.row(key.len() + value.len(), |writer| {
+                writer.entry(key, value)?;
+                observe(bucket, key, value)
+            })
+        })
+    })
+}
 
-            seen += key.len() + value.len();
-            if seen >= FORGET_BYTES {
-                seen = 0;
-                tx.forget();
-            }
-            if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        result?;
+/// One pass of a writer over the buckets of a snapshot.
+struct Pass<'t, 's> {
+    writer: Writer<'s>,
+    tx: &'t dyn ReadTx,
+    /// The bytes that were read since pages were last unmapped.
+    seen: usize,
+    /// The error that has ended the scan of a bucket.
+    failure: Option<Error>,
+}
+
+impl<'t, 's> Pass<'t, 's> {
+    /// `scan` calls [`Pass::row`] for each row of a bucket.
+    fn run(
+        writer: Writer<'s>,
+        tx: &'t dyn ReadTx,
+        with_v2: bool,
+        mut scan: impl FnMut(&mut Self, Bucket) -> Result<(), Error>,
+    ) -> Result<Plan, Error> {
+        let mut buckets = Bucket::ALL;
+        buckets.sort_by_key(|bucket| bucket.name());
+        let wanted = |bucket: &Bucket| bucket.is_of_etcd() || with_v2 && *bucket == Bucket::V2;
+
+        let mut pass = Pass { writer, tx, seen: 0, failure: None };
+        for bucket in buckets.into_iter().filter(wanted) {
+            pass.writer.begin(bucket.name().as_bytes())?;
+            scan(&mut pass, bucket)?;
+            pass.failure.take().map_or(Ok(()), Err)?;
+        }
+
+        tx.forget();
+        Ok(pass.writer.finish()?)
     }
 
-    tx.forget();
-    Ok(())
+    fn row(
+        &mut self,
+        bytes: usize,
+        add: impl FnOnce(&mut Writer<'s>) -> Result<(), Error>,
+    ) -> ControlFlow<()> {
+        if let Err(error) = add(&mut self.writer) {
+            self.failure = Some(error);
+            return ControlFlow::Break(());
+        }
+        self.seen += bytes;
+        if self.seen >= FORGET_BYTES {
+            self.seen = 0;
+            self.tx.forget();
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Regroups writes of any length into chunks of [`CHUNK_BYTES`].

@@ -232,7 +232,7 @@ fn inspect(file: &File, _: &Invocation, out: &mut dyn Write) -> Result<(), Failu
 type Visit<'a> = dyn FnMut(&[u8], bool) -> Result<(), Failure> + 'a;
 
 /// Visits the keys of a bucket in order.
-fn each(bucket: &Bucket<'_, DbFile>, visit: &mut Visit<'_>) -> Result<(), Failure> {
+fn each(bucket: &Bucket<'_>, visit: &mut Visit<'_>) -> Result<(), Failure> {
     let mut cursor = bucket.cursor();
     while let Some(entry) = cursor.next()? {
         visit(entry.key, entry.is_bucket)?;
@@ -240,7 +240,7 @@ fn each(bucket: &Bucket<'_, DbFile>, visit: &mut Visit<'_>) -> Result<(), Failur
     Ok(())
 }
 
-fn bucket_at<'f>(file: &'f File, names: &[Vec<u8>]) -> Result<Bucket<'f, DbFile>, Failure> {
+fn bucket_at<'f>(file: &'f File, names: &[Vec<u8>]) -> Result<Bucket<'f>, Failure> {
     let found: Result<Option<_>, Error> = names
         .iter()
         .try_fold(Some(file.root()), |bucket, name| bucket.map_or(Ok(None), |b| b.bucket(name)));

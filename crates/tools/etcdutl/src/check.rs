@@ -24,7 +24,7 @@ use backend::{
     engine::{self, DB_NAME, DbFile, LmdbBackend, LmdbOptions, STORE_NAME, Share},
     schema::{self, revision},
     scrub::{self, Row},
-    snapshot::key_value,
+    snapshot,
 };
 use datadir::DataDir;
 use go_flags::exit::Failure;
@@ -177,7 +177,7 @@ fn compare_database(snap_dir: &Path, findings: &mut Findings) -> Result<(), back
     let store = LmdbBackend::open(&snap_dir.join(STORE_NAME), LmdbOptions::default())?;
     let view = store.read()?;
     let db = engine::open_db(&snap_dir.join(DB_NAME))?;
-    for op in backend::snapshot::import(&db) {
+    for op in snapshot::import(&db) {
         if let Op::Put { bucket: Bucket::Key, key, value } = op?
             && view.get(Bucket::Key, &key)?.is_some_and(|ours| ours[..] != value[..])
         {
@@ -307,7 +307,7 @@ fn check_snap(path: &Path) -> anyhow::Result<()> {
 fn check_snap_db(path: &Path) -> anyhow::Result<()> {
     backend::DbSum::verify(&OsFs, path)?;
     let db = engine::open_db(path)?;
-    Ok(backend::snapshot::import(&db).try_for_each(|op| op.map(drop))?)
+    Ok(snapshot::import(&db).try_for_each(|op| op.map(drop))?)
 }
 
 fn check_backend(
@@ -386,7 +386,7 @@ fn check_row(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> any
 }
 
 fn check_key_value(view: &dyn ReadTx, key: &[u8], value: &[u8]) -> anyhow::Result<()> {
-    let (_, deleted, kv) = key_value(key, &bytes::Bytes::copy_from_slice(value))?;
+    let (_, deleted, derived) = snapshot::record(key, value)?;
     let row = match view.get(Bucket::Revision, key) {
         // The scan of that bucket reports it.
         Err(error) if error.is_corruption() => return Ok(()),
@@ -395,10 +395,8 @@ fn check_key_value(view: &dyn ReadTx, key: &[u8], value: &[u8]) -> anyhow::Resul
     let record =
         revision::decode(&row).context("its record in the revision index cannot be decoded")?;
 
-    let is_same_version = (record.create_revision, record.version, record.lease)
-        == (kv.create_revision, kv.version, kv.lease);
     ensure!(
-        record.key == &kv.key[..] && (deleted || is_same_version),
+        record == derived || (deleted && record.key == derived.key),
         "the row does not match its record in the revision index"
     );
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use backend::{Backend, engine::Share};
+use backend::{Backend, engine::Share, snapshot::FileStore};
 use datadir::DataDir;
 use go_flags::exit::Failure;
 use mvcc::{HashKv, ReadError, Store};
@@ -12,7 +12,6 @@ use restore_cli::REPORTER;
 use vfs::os::OsFs;
 
 use crate::{
-    file_store::FileStore,
     open::{self, Timeout},
     print::Column,
     snapshot::from_backend::{self, Place},

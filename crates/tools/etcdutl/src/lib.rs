@@ -16,7 +16,6 @@ mod check;
 mod cli;
 mod defrag;
 mod exit;
-mod file_store;
 mod from_backup;
 mod hashkv;
 mod lost_writes;

@@ -17,6 +17,7 @@ use backend::{
     Backend, Bucket, Op,
     engine::{LmdbBackend, LmdbOptions, Share},
     schema,
+    snapshot::FileStore,
 };
 use go_flags::exit::Failure;
 use logging::{Notice, Severity};
@@ -27,7 +28,6 @@ use wal::{Keep, Wal};
 
 use crate::{
     defrag::rewrite,
-    file_store::FileStore,
     open::{self, Database, Timeout},
 };
 

@@ -7,7 +7,7 @@ use api::ids::ClusterId;
 use backend::{
     Backend, ReadTx,
     engine::{self, DB_NAME, LmdbBackend, LmdbOptions, Share},
-    snapshot::DbSnapshot,
+    snapshot::{DbSnapshot, FileStore},
 };
 use datadir::{DataDir, Fence, Repair};
 use export::{EXPORTED_NAME, Files, Target};
@@ -22,7 +22,6 @@ use vfs::os::OsFs;
 
 use crate::{
     exit::chain,
-    file_store::FileStore,
     member_dir::MemberDir,
     migrate::parse_target,
     open::{self, Database, Timeout},

@@ -1,14 +1,14 @@
 //! Reads a bucket, which is either a tree of pages or one inline page.
 
 use crate::bbolt::{
-    Cursor, Db, Error, Source,
+    Cursor, Error, Meta, Reader, Source,
     error::corrupt,
     page::{BUCKET_BYTES, u64_at},
 };
 
-#[derive(Debug)]
-pub struct Bucket<'d, S> {
-    pub(crate) db: &'d Db<S>,
+pub struct Bucket<'d> {
+    pub(crate) source: &'d dyn Source,
+    pub(crate) meta: &'d Meta,
     pub(crate) root: Root,
     /// The bucket's sequence, which etcd does not use.
     pub sequence: u64,
@@ -34,10 +34,10 @@ impl Root {
     }
 }
 
-impl<'d, S: Source> Bucket<'d, S> {
+impl<'d> Bucket<'d> {
     /// Returns a cursor that is positioned before the first entry.
-    pub fn cursor(&self) -> Cursor<'d, S> {
-        Cursor::new(self.db, self.root.clone())
+    pub fn cursor(&self) -> Cursor<'d> {
+        Cursor::new(Reader::new(self.source, self.meta), self.root.clone())
     }
 
     /// Returns the value of a key, or `None` if the key is absent or names a bucket.
@@ -48,7 +48,7 @@ impl<'d, S: Source> Bucket<'d, S> {
         Ok(entry.map(|entry| entry.value.to_vec()))
     }
 
-    pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'d, S>>, Error> {
+    pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'d>>, Error> {
         let mut cursor = self.cursor();
         cursor.seek(name)?;
         let Some(entry) = cursor.next()?.filter(|entry| entry.key == name && entry.is_bucket)
@@ -56,6 +56,6 @@ impl<'d, S: Source> Bucket<'d, S> {
             return Ok(None);
         };
         let (root, sequence) = Root::decode(entry.page, entry.value)?;
-        Ok(Some(Bucket { db: self.db, root, sequence }))
+        Ok(Some(Bucket { root, sequence, ..*self }))
     }
 }

@@ -2,7 +2,7 @@
 //! sorted, and a child's keys must lie in the range that its parent gives it.
 
 use crate::bbolt::{
-    Db, Error, NO_FREELIST, Source,
+    Db, Error, Meta, NO_FREELIST, Reader, Source,
     bucket::Root,
     cursor::DEPTH_MAX,
     error::corrupt,
@@ -17,20 +17,26 @@ impl<S: Source> Db<S> {
     /// Reads every page and reports each defect, with bbolt's message if it has one. Only an I/O
     /// error stops the check early.
     pub fn check(&self, report: &mut dyn FnMut(String)) -> Result<(), Error> {
-        let pages = self.meta.high_water;
-        let mut walk = Walk { db: self, reached: Pages::new(pages), freed: None, report };
-        walk.reached.insert(0);
-        walk.reached.insert(1);
-        walk.freelist()?;
-        walk.tree(self.meta.root, 0)?;
-        let Walk { reached, freed, report, .. } = walk;
-        // If the file has no freelist, every unreachable page is free.
-        let Some(freed) = freed else { return Ok(()) };
-        for id in (0..pages).filter(|id| !reached.contains(*id) && !freed.contains(*id)) {
-            report(format!("page {id}: unreachable unfreed"));
-        }
-        Ok(())
+        check(Reader::new(&self.source, &self.meta), report)
     }
+}
+
+fn check<'d>(reader: Reader<'d>, report: &'d mut dyn FnMut(String)) -> Result<(), Error> {
+    let Meta { high_water: pages, root, .. } = *reader.meta;
+    let reached = Pages::new(pages);
+    let mut walk = Walk { reader, spare: Node::default(), reached, freed: None, report };
+    walk.reached.insert(0);
+    walk.reached.insert(1);
+    walk.freelist()?;
+    walk.tree(root, 0)?;
+
+    let Walk { reached, freed, report, .. } = walk;
+    // If the file has no freelist, every unreachable page is free.
+    let Some(freed) = freed else { return Ok(()) };
+    for id in (0..pages).filter(|id| !reached.contains(*id) && !freed.contains(*id)) {
+        report(format!("page {id}: unreachable unfreed"));
+    }
+    Ok(())
 }
 
 /// A bitset of page IDs below `len`.
@@ -58,18 +64,20 @@ impl Pages {
     }
 }
 
-struct Walk<'d, S> {
-    db: &'d Db<S>,
+struct Walk<'d> {
+    reader: Reader<'d>,
+    /// The last leaf, whose buffer the next page reuses.
+    spare: Node,
     reached: Pages,
     /// `None` when the file has no freelist.
     freed: Option<Pages>,
     report: &'d mut dyn FnMut(String),
 }
 
-impl<S: Source> Walk<'_, S> {
+impl Walk<'_> {
     /// Reads the freelist in chunks, because it can list every page of the file.
     fn freelist(&mut self) -> Result<(), Error> {
-        let meta = &self.db.meta;
+        let meta = self.reader.meta;
         if meta.freelist == NO_FREELIST {
             return Ok(());
         }
@@ -79,7 +87,7 @@ impl<S: Source> Walk<'_, S> {
         let id = meta.freelist;
         let page_size = u64::from(meta.page_size);
         let mut bytes = [0; HEADER_BYTES + 8];
-        self.db.source.read_at(id * page_size, &mut bytes)?;
+        self.reader.read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
         let pages = u64::from(header.overflow) + 1;
         if header.id != id || header.flags != FREELIST || pages > meta.high_water - id {
@@ -105,12 +113,12 @@ impl<S: Source> Walk<'_, S> {
 
     /// Reads the `count` IDs of the freelist, which begin at `offset` in the file.
     fn free_pages(&mut self, offset: u64, count: u64) -> Result<Pages, Error> {
-        let meta = &self.db.meta;
+        let meta = self.reader.meta;
         let mut freed = Pages::new(meta.high_water);
         let mut piece = [0; 4096];
         for start in (0..count).step_by(piece.len() / 8) {
             let some = (count - start).min(piece.len() as u64 / 8) as usize * 8;
-            self.db.source.read_at(offset + start * 8, &mut piece[..some])?;
+            self.reader.read_at(offset + start * 8, &mut piece[..some])?;
 
             for free in piece[..some].as_chunks::<8>().0.iter().map(|bytes| u64_at(bytes, 0)) {
                 if free < 2 || free >= meta.high_water {
@@ -125,10 +133,10 @@ impl<S: Source> Walk<'_, S> {
 
     /// Checks a bucket's tree and its nested buckets.
     fn tree(&mut self, root: u64, bucket_depth: usize) -> Result<(), Error> {
-        self.page(root, None, None, 0, bucket_depth).map(drop)
+        self.page(root, None, None, 0, bucket_depth)
     }
 
-    /// Checks a page and its descendants, whose keys must be in `min..max`. Returns the last key.
+    /// Checks a page and its descendants, whose keys must be in `min..max`.
     fn page(
         &mut self,
         id: u64,
@@ -136,17 +144,17 @@ impl<S: Source> Walk<'_, S> {
         max: Option<&[u8]>,
         depth: usize,
         bucket_depth: usize,
-    ) -> Result<Option<Vec<u8>>, Error> {
-        let node = match Node::read(self.db, id, Node::default()) {
+    ) -> Result<(), Error> {
+        let node = match Node::read(&mut self.reader, id, std::mem::take(&mut self.spare)) {
             Ok(node) => node,
             Err(Error::Io(error)) => return Err(error.into()),
             Err(error) => {
                 (self.report)(error.to_string());
-                return Ok(None);
+                return Ok(());
             }
         };
         if !self.reach(&node) {
-            return Ok(None);
+            return Ok(());
         }
 
         self.keys(&node, min, max);
@@ -155,20 +163,20 @@ impl<S: Source> Walk<'_, S> {
         }
         if node.is_leaf {
             self.buckets(&node, bucket_depth)?;
-            return Ok(node.count.checked_sub(1).map(|last| node.key(last).to_vec()));
+            self.spare = node;
+            return Ok(());
         }
 
         if depth + 1 == DEPTH_MAX {
             (self.report)(corrupt(id, "the tree is too deep").to_string());
-            return Ok(None);
+            return Ok(());
         }
-        let mut last = None;
         for index in 0..node.count {
             let next = (index + 1 < node.count).then(|| node.key(index + 1));
             let key = Some(node.key(index));
-            last = self.page(node.child(index), key, next.or(max), depth + 1, bucket_depth)?;
+            self.page(node.child(index), key, next.or(max), depth + 1, bucket_depth)?;
         }
-        Ok(last)
+        Ok(())
     }
 
     /// Marks the pages of a node as reached. Returns false if one of them already was.

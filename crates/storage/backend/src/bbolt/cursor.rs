@@ -3,16 +3,15 @@
 //! A cursor holds one page per level of the tree. It requires strictly ascending keys, so a tree
 //! that references a page twice causes an error instead of an endless loop.
 
-use crate::bbolt::{Db, Error, Source, bucket::Root, error::corrupt, node::Node};
+use crate::bbolt::{Error, Reader, bucket::Root, error::corrupt, node::Node};
 
 /// The deepest tree that is accepted. Real trees have fewer than ten levels.
 pub(crate) const DEPTH_MAX: usize = 32;
 /// The number of children of a branch that are read ahead together.
 const AHEAD: usize = 64;
 
-#[derive(Debug)]
-pub struct Cursor<'d, S> {
-    db: &'d Db<S>,
+pub struct Cursor<'d> {
+    reader: Reader<'d>,
     root: Root,
     /// The path from the root to a leaf, with the index of the current child of each branch and of
     /// the leaf's next element. It is empty before the first step and after the last entry.
@@ -35,12 +34,12 @@ pub struct Entry<'c> {
     pub page: u64,
 }
 
-impl<'d, S: Source> Cursor<'d, S> {
-    pub(crate) fn new(db: &'d Db<S>, root: Root) -> Cursor<'d, S> {
+impl<'d> Cursor<'d> {
+    pub(crate) fn new(reader: Reader<'d>, root: Root) -> Cursor<'d> {
         let stack = Vec::new();
         let last = Vec::new();
         let spare = Node::default();
-        Cursor { db, root, stack, fresh: true, last, spare }
+        Cursor { reader, root, stack, fresh: true, last, spare }
     }
 
     /// Moves before the first entry whose key is not below `key`.
@@ -96,7 +95,7 @@ impl<'d, S: Source> Cursor<'d, S> {
                 }
                 if at.is_multiple_of(AHEAD) {
                     let mut pages = (*at..node.count).take(AHEAD).map(|index| node.child(index));
-                    self.db.source.read_ahead(&mut pages, self.db.meta.page_size.into());
+                    self.reader.source.read_ahead(&mut pages, self.reader.meta.page_size.into());
                 }
                 let child = node.child(*at);
                 self.push(child)?;
@@ -118,7 +117,7 @@ impl<'d, S: Source> Cursor<'d, S> {
     fn push_root(&mut self) -> Result<(), Error> {
         let spare = std::mem::take(&mut self.spare);
         let node = match &self.root {
-            Root::Page(id) => Node::read(self.db, *id, spare)?,
+            Root::Page(id) => Node::read(&mut self.reader, *id, spare)?,
             Root::Inline(image) => Node::inline(image, spare)?,
         };
         if !node.is_leaf && node.count == 0 {
@@ -132,7 +131,7 @@ impl<'d, S: Source> Cursor<'d, S> {
         if self.stack.len() == DEPTH_MAX {
             return Err(corrupt(id, "the tree is too deep"));
         }
-        let node = Node::read(self.db, id, std::mem::take(&mut self.spare))?;
+        let node = Node::read(&mut self.reader, id, std::mem::take(&mut self.spare))?;
         if node.count == 0 {
             return Err(corrupt(id, "page below a branch is empty"));
         }

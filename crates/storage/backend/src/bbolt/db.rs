@@ -58,11 +58,12 @@ impl<S: Source> Db<S> {
         self.meta.high_water * u64::from(self.meta.page_size)
     }
 
-    pub fn root(&self) -> Bucket<'_, S> {
-        Bucket { db: self, root: Root::Page(self.meta.root), sequence: self.meta.sequence }
+    pub fn root(&self) -> Bucket<'_> {
+        let Db { source, meta } = self;
+        Bucket { source, meta, root: Root::Page(meta.root), sequence: meta.sequence }
     }
 
-    pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'_, S>>, Error> {
+    pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'_>>, Error> {
         self.root().bucket(name)
     }
 }

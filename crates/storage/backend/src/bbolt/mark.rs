@@ -56,7 +56,7 @@ impl Checksum {
                 *stored = std::mem::take(&mut chunk.to_mut()[at as usize]);
             }
         }
-        self.computed = crc32c::crc32c_append(self.computed, &chunk);
+        self.computed = crate::crc::append(self.computed, &chunk);
         self.bytes += chunk.len() as u64;
     }
 

@@ -33,6 +33,7 @@ mod mark;
 mod meta;
 mod node;
 mod page;
+mod reader;
 mod source;
 mod writer;
 
@@ -49,5 +50,6 @@ pub use mark::{Checksum, Mark};
 pub(crate) use meta::MAGIC;
 pub use meta::{META_BYTES, Meta, NO_FREELIST};
 pub(crate) use node::Node;
+pub(crate) use reader::Reader;
 pub use source::Source;
 pub use writer::{PAGE_BYTES, Plan, Sink, Writer};

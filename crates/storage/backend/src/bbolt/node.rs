@@ -1,7 +1,7 @@
 //! One page of a tree. All its offsets are validated when it is read.
 
 use crate::bbolt::{
-    Db, Error, Source,
+    Error, Reader,
     error::corrupt,
     page::{BRANCH, BUCKET_ELEMENT, ELEMENT_BYTES, HEADER_BYTES, Header, LEAF, u32_at, u64_at},
 };
@@ -26,8 +26,8 @@ pub(crate) struct Node {
 
 impl Node {
     /// Reads page `id`, reusing the buffer of `spare`.
-    pub(crate) fn read<S: Source>(db: &Db<S>, id: u64, spare: Node) -> Result<Node, Error> {
-        let meta = &db.meta;
+    pub(crate) fn read(reader: &mut Reader<'_>, id: u64, spare: Node) -> Result<Node, Error> {
+        let meta = reader.meta;
         let page_size = u64::from(meta.page_size);
         if id < 2 || id >= meta.high_water {
             return Err(corrupt(id, "out of bounds"));
@@ -35,7 +35,7 @@ impl Node {
 
         let mut bytes = spare.bytes;
         bytes.resize(page_size as usize, 0);
-        db.source.read_at(id * page_size, &mut bytes)?;
+        reader.read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
         if header.id != id {
             return Err(corrupt(id, "the page header has the wrong page ID"));
@@ -51,7 +51,7 @@ impl Node {
                 return Err(corrupt(id, "the page is too large"));
             }
             bytes.resize(len as usize, 0);
-            db.source.read_at((id + 1) * page_size, &mut bytes[page_size as usize..])?;
+            reader.read_at((id + 1) * page_size, &mut bytes[page_size as usize..])?;
         }
         Node::check(header, bytes)
     }

@@ -12,6 +12,12 @@ pub trait Source {
     /// Hints that the tree pages with these IDs are read next. The IDs have not been validated.
     fn read_ahead(&self, _pages: &mut dyn Iterator<Item = u64>, _page_size: u64) {}
 
+    /// The most bytes that are worth reading at once, in case the following pages are needed too.
+    /// With 0, only the needed pages are read.
+    fn buffer_bytes(&self) -> usize {
+        0
+    }
+
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -52,5 +58,9 @@ impl<S: Source + ?Sized> Source for &S {
 
     fn read_ahead(&self, pages: &mut dyn Iterator<Item = u64>, page_size: u64) {
         (**self).read_ahead(pages, page_size);
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        (**self).buffer_bytes()
     }
 }

@@ -98,14 +98,24 @@ impl<'s> Writer<'s> {
     }
 
     pub fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
+        self.add(key, value, value.len())
+    }
+
+    /// Adds an entry to the first pass, which needs only the length of its value.
+    pub fn measure_entry(&mut self, key: &[u8], value_bytes: usize) -> Result<(), Error> {
+        assert!(self.plan.is_none(), "only the first pass does without values");
+        self.add(key, &[], value_bytes)
+    }
+
+    fn add(&mut self, key: &[u8], value: &[u8], value_bytes: usize) -> Result<(), Error> {
         let (_, tree) = self.bucket.as_mut().expect("a bucket was begun");
         check_key(key, Some(&self.last))?;
-        if value.len() > VALUE_BYTES_MAX {
-            return Err(Error::ValueSize(value.len()));
+        if value_bytes > VALUE_BYTES_MAX {
+            return Err(Error::ValueSize(value_bytes));
         }
         self.last.clear();
         self.last.extend_from_slice(key);
-        tree.entry(key, &[value], 0, &mut self.out)
+        tree.entry(key, (value, value_bytes), 0, &mut self.out)
     }
 
     /// Finishes the pass. The second pass fails if its layout differs from the plan.
@@ -125,9 +135,10 @@ impl<'s> Writer<'s> {
             Finished::Page(root) => (root, Vec::new()),
             Finished::Inline(image) => (0, image),
         };
-        let mut header = [0; BUCKET_BYTES];
-        header[..8].copy_from_slice(&root.to_le_bytes());
-        self.root.entry(&name, &[&header, &image], BUCKET_ELEMENT, &mut self.out)
+        let mut value = vec![0; BUCKET_BYTES];
+        value[..8].copy_from_slice(&root.to_le_bytes());
+        value.extend(image);
+        self.root.entry(&name, (&value, value.len()), BUCKET_ELEMENT, &mut self.out)
     }
 }
 

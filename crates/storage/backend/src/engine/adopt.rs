@@ -226,7 +226,7 @@ fn sync(dir: &Path) -> Result<(), Error> {
 }
 
 struct WithProgress<'d, 'p> {
-    ops: snapshot::Import<'d, DbFile>,
+    ops: snapshot::Import<'d>,
     done: u64,
     total: u64,
     progress: &'p mut dyn FnMut(u64, u64),

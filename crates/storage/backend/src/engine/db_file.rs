@@ -22,6 +22,8 @@ use crate::{
 
 /// The most that is read ahead of one page with its overflow pages.
 const AHEAD_BYTES_MAX: u64 = 256 << 10;
+/// A read of this size makes the cost of its system call negligible, and stays in the CPU's cache.
+const BUFFER_BYTES: usize = 128 << 10;
 /// The offset of the number of overflow pages in a page's header.
 const OVERFLOW_AT: u64 = 12;
 
@@ -91,6 +93,10 @@ impl Source for DbFile {
         }
         vfs::os::drop_behind(&self.file, offset, buf.len());
         self.file.read_exact_at(buf, offset)
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        BUFFER_BYTES
     }
 
     /// The pages of a file that etcd has used for long are scattered. Reading them one at a time

@@ -16,7 +16,7 @@ const NUMBERS_BYTES_MAX: usize = 30;
 const SHARED_BYTES: usize = 8 << 10;
 
 /// The fields of a revision that the key index needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Record<'a> {
     /// The user key.
     pub key: &'a [u8],

@@ -10,13 +10,10 @@ use std::{
     io::{self, Read},
 };
 
-use api::ids::Revision;
-use bytes::Bytes;
-
-use super::import::{import_buckets, revision_row};
+use super::import::{Revisions, import_buckets};
 use crate::{
     Bucket, Error, Op,
-    bbolt::{self, DEPTH_MAX, Db, Meta, Node, PAGE_BYTES, Root, Source},
+    bbolt::{self, DEPTH_MAX, Db, Meta, Node, PAGE_BYTES, Reader, Root, Source},
 };
 
 /// The size of the header that precedes the record in a meta page.
@@ -35,7 +32,7 @@ pub struct Stream<R> {
     at: u64,
     /// The IDs of the imported leaves.
     imported: Vec<u64>,
-    newest: Option<Revision>,
+    revisions: Revisions,
     ready: VecDeque<Op>,
     has_ended: bool,
 }
@@ -76,7 +73,7 @@ impl<R: Read> Stream<R> {
             kept: Kept::default(),
             at: 0,
             imported: Vec::new(),
-            newest: None,
+            revisions: Revisions::default(),
             ready: VecDeque::new(),
             has_ended: false,
         }
@@ -108,12 +105,13 @@ impl<R: Read> Stream<R> {
         self.read(overflow, &mut bytes)?;
         let node = Node::decode(bytes).map_err(|_| bbolt::Error::Layout)?;
 
-        let Some((rows, newest)) = revision_rows(&node, self.newest) else {
+        let newest = self.revisions.newest;
+        let Some(rows) = revision_rows(&node, &mut self.revisions) else {
+            self.revisions.newest = newest;
             return self.kept.insert(id, node.into_bytes());
         };
         self.ready.extend(rows);
         self.imported.push(id);
-        self.newest = newest;
         Ok(())
     }
 
@@ -147,20 +145,17 @@ impl<R: Read> Stream<R> {
     }
 }
 
-/// Returns the rows of a leaf and its last revision, if it has only revisions after `newest`.
-fn revision_rows(node: &Node, mut newest: Option<Revision>) -> Option<(Vec<Op>, Option<Revision>)> {
+/// Returns the rows of a leaf, if all of them continue `revisions`.
+fn revision_rows(node: &Node, revisions: &mut Revisions) -> Option<Vec<Op>> {
     if !node.is_leaf || node.count == 0 || (0..node.count).any(|index| node.is_bucket(index)) {
         return None;
     }
 
     let mut rows = Vec::with_capacity(2 * node.count);
     for index in 0..node.count {
-        let key = Bytes::copy_from_slice(node.key(index));
-        let value = Bytes::copy_from_slice(node.value(index));
-        let revision = revision_row(&mut newest, &key, &value).ok()?;
-        rows.extend([Op::Put { bucket: Bucket::Key, key, value }, revision]);
+        rows.extend(revisions.rows(node.key(index), node.value(index)).ok()?);
     }
-    Some((rows, newest))
+    Some(rows)
 }
 
 /// Removes the leaves below page `id` from the start of `leaves`. Returns `None` if they are
@@ -170,7 +165,7 @@ fn pass_leaves(db: &Db<Kept>, id: u64, depth: usize, leaves: &mut &[u64]) -> Opt
         *leaves = rest;
         return Some(());
     }
-    let node = Node::read(db, id, Node::default()).ok()?;
+    let node = Node::read(&mut Reader::new(&db.source, &db.meta), id, Node::default()).ok()?;
     if node.is_leaf || node.count == 0 || depth == DEPTH_MAX {
         return None;
     }
@@ -194,7 +189,8 @@ impl<R: Read> Iterator for Stream<R> {
 
 #[cfg(test)]
 mod tests {
-    use api::kv::KeyValue;
+    use api::{ids::Revision, kv::KeyValue};
+    use bytes::Bytes;
     use prost::Message;
 
     use super::*;

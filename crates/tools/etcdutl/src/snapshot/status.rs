@@ -1,18 +1,15 @@
 //! `etcdutl snapshot status`: checks a snapshot file, and prints a summary.
 
-use std::{collections::HashSet, path::Path};
+use std::path::Path;
 
-use api::kv::KeyValue;
 use backend::bbolt::{Db, Entry, Writer};
 use backend::{
     Backend, Bucket,
     engine::{DbFile, Share},
-    schema::key,
 };
 use go_flags::exit::Failure;
 use go_text::{quote::quote, size};
-use prost::Message;
-use restore::{copy::Rows, snapshot};
+use restore::{Summary, copy::Rows, snapshot};
 use restore_cli::REPORTER;
 
 use crate::{
@@ -40,6 +37,16 @@ pub(crate) struct Status {
 }
 
 impl Status {
+    fn new(summary: &Summary, total_bytes: u64, version: Option<&[u8]>) -> Status {
+        Status {
+            hash: summary.hash,
+            revision: summary.revision,
+            total_keys: summary.live.len(),
+            total_bytes,
+            version: String::from_utf8_lossy(version.unwrap_or_default()).into_owned(),
+        }
+    }
+
     pub(crate) fn columns(&self) -> [Column; 5] {
         [
             Column {
@@ -73,41 +80,35 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
         None => None,
     };
 
-    let mut sums = Sums::default();
+    let mut summary = Summary::default();
     let mut names = db.root().cursor();
     while let Some(name) = names.next()? {
         let found = if name.is_bucket { db.bucket(name.key) } else { Ok(None) };
         let Some(bucket) = found? else {
             return Err(Failure::error(format!("nil bucket: {}", quote(name.key))));
         };
-
-        sums.hash(name.key);
-        let mut cursor = bucket.cursor();
-        while let Some(entry) = cursor.next()? {
-            sums.add(name.key, &entry)?;
-        }
+        summary.add_bucket(name.key, &bucket)?;
     }
     open::check_hash(path)?;
-    Ok(sums.status(db.size(), version.as_deref()))
+    Ok(Status::new(&summary, db.size(), version.as_deref()))
 }
 
 /// Summarizes the snapshot that a member with this backend would send.
 fn of_backend(backend: &dyn Backend) -> Result<Status, Failure> {
-    let mut sums = Sums::default();
+    let mut summary = Summary::default();
     let mut layout = Writer::measure();
     for name in backend.buckets()? {
-        sums.hash(&name);
+        summary.begin(&name);
         layout.begin(&name)?;
         Rows::scan(&backend, &name, &mut |key, value| {
             layout.entry(key, value)?;
-            sums.add(&name, &Entry { key, value, is_bucket: false, page: 0 })
-                .map_err(restore::Error::other)
+            summary.add(&name, &Entry { key, value, is_bucket: false, page: 0 })
         })?;
     }
 
     let view = backend.read()?;
     let version = view.get(Bucket::Meta, VERSION_KEY)?;
-    Ok(sums.status(layout.finish()?.bytes(), version.as_deref()))
+    Ok(Status::new(&summary, layout.finish()?.bytes(), version.as_deref()))
 }
 
 fn check(db: &Db<DbFile>) -> Result<(), Failure> {
@@ -126,59 +127,4 @@ fn check(db: &Db<DbFile>) -> Result<(), Failure> {
         "snapshot file integrity check failed. {count} errors found.\n{}",
         faults.join("\n")
     )))
-}
-
-#[derive(Default)]
-struct Sums {
-    hash: u32,
-    revision: i64,
-    /// User keys whose last revision is a put.
-    live: HashSet<Vec<u8>>,
-}
-
-impl Sums {
-    fn hash(&mut self, bytes: &[u8]) {
-        self.hash = crc32c::crc32c_append(self.hash, bytes);
-    }
-
-    fn status(&self, total_bytes: u64, version: Option<&[u8]>) -> Status {
-        Status {
-            hash: self.hash,
-            revision: self.revision,
-            total_keys: self.live.len(),
-            total_bytes,
-            version: String::from_utf8_lossy(version.unwrap_or_default()).into_owned(),
-        }
-    }
-
-    fn add(&mut self, bucket: &[u8], entry: &Entry<'_>) -> Result<(), Failure> {
-        self.try_add(bucket == Bucket::Key.name().as_bytes(), entry).map_err(|why| {
-            let name = quote(bucket);
-            Failure::error(format!("error during bucket key iteration, name: {name} err: {why}"))
-        })
-    }
-
-    fn try_add(&mut self, is_key: bool, entry: &Entry<'_>) -> Result<(), String> {
-        self.hash(entry.key);
-        if entry.is_bucket {
-            // The value of a nested bucket is its header, which is not hashed.
-            return Ok(());
-        }
-        self.hash(entry.value);
-        if !is_key {
-            return Ok(());
-        }
-        let stored = quote(entry.key);
-        let (revision, deleted) = key::decode(entry.key)
-            .ok_or_else(|| format!("cannot parse revision key: {stored} err: not a revision"))?;
-        self.revision = revision.main;
-        let kv = KeyValue::decode(entry.value)
-            .map_err(|error| format!("cannot unmarshal value, key: {stored} err: {error}"))?;
-        if deleted {
-            self.live.remove(&kv.key[..]);
-        } else {
-            self.live.insert(kv.key.to_vec());
-        }
-        Ok(())
-    }
 }

@@ -69,11 +69,11 @@ impl Tree {
         Tree { levels: vec![Open::new()], keeps_data }
     }
 
-    /// Adds a leaf element whose value is the concatenation of the slices.
+    /// Adds a leaf element with its value and the length of that. The first pass ignores the value.
     pub(super) fn entry(
         &mut self,
         key: &[u8],
-        value: &[&[u8]],
+        value: (&[u8], usize),
         flags: u32,
         out: &mut Out<'_>,
     ) -> Result<(), Error> {
@@ -108,11 +108,10 @@ impl Tree {
         &mut self,
         level: usize,
         key: &[u8],
-        value: &[&[u8]],
+        (value, value_bytes): (&[u8], usize),
         tag: u64,
         out: &mut Out<'_>,
     ) -> Result<(), Error> {
-        let value_bytes = value.iter().map(|piece| piece.len()).sum::<usize>();
         let bytes = ELEMENT_BYTES + key.len() + value_bytes;
         let least = if level == 0 { 1 } else { CHILDREN_MIN };
         if self.levels[level].is_full_for(bytes, least) {
@@ -130,7 +129,7 @@ impl Tree {
         if self.keeps_data {
             open.elements.push(Element { key: key.len() as u32, value: value_bytes as u32, tag });
             open.data.extend_from_slice(key);
-            value.iter().for_each(|piece| open.data.extend_from_slice(piece));
+            open.data.extend_from_slice(value);
         }
         Ok(())
     }
@@ -142,7 +141,7 @@ impl Tree {
             self.levels.push(Open::new());
         }
         let key = std::mem::take(&mut self.levels[level].first_key);
-        self.add(level + 1, &key, &[], id, out)?;
+        self.add(level + 1, &key, (&[], 0), id, out)?;
         self.levels[level].first_key = key;
         Ok(())
     }

@@ -3,20 +3,19 @@
 
 use std::{borrow::Cow, collections::BTreeMap, ops::ControlFlow};
 
-use backend::bbolt::{Db, Source};
-use backend::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, snapshot};
+use crate::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, bbolt::Db, engine::DbFile, snapshot};
 
 /// The maximum size of the meta bucket, which is held in memory.
 const META_BYTES_MAX: usize = 1 << 20;
 
-pub(crate) struct FileStore<S> {
-    pub(crate) db: Db<S>,
+pub struct FileStore {
+    pub db: Db<DbFile>,
     meta: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-impl<S: Source> FileStore<S> {
+impl FileStore {
     /// Reads the meta bucket.
-    pub(crate) fn new(db: Db<S>) -> Result<FileStore<S>, Error> {
+    pub fn new(db: Db<DbFile>) -> Result<FileStore, Error> {
         let mut meta = BTreeMap::new();
         let mut bytes = 0;
         if let Some(bucket) = db.bucket(Bucket::Meta.name().as_bytes())? {
@@ -34,7 +33,7 @@ impl<S: Source> FileStore<S> {
     }
 }
 
-impl<S: Source + Send + Sync> Backend for FileStore<S> {
+impl Backend for FileStore {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
         Ok(Box::new(View(self)))
     }
@@ -53,9 +52,9 @@ impl<S: Source + Send + Sync> Backend for FileStore<S> {
     }
 }
 
-struct View<'a, S>(&'a FileStore<S>);
+struct View<'a>(&'a FileStore);
 
-impl<S: Source> ReadTx for View<'_, S> {
+impl ReadTx for View<'_> {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
         if bucket != Bucket::Meta {
             let mut found = None;
@@ -76,10 +75,7 @@ impl<S: Source> ReadTx for View<'_, S> {
         cursor.seek(from)?;
         while let Some(entry) = cursor.next()? {
             let flow = if bucket == Bucket::Revision {
-                visit(
-                    entry.key,
-                    &snapshot::revision_record(entry.key, &entry.value.to_vec().into())?,
-                )
+                visit(entry.key, &snapshot::revision_record(entry.key, entry.value)?)
             } else {
                 visit(entry.key, entry.value)
             };
