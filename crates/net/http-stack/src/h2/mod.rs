@@ -13,6 +13,7 @@
 //! - After a shutdown begins, no new request is accepted, and the task exits after the last one in
 //!   flight.
 
+mod bandwidth;
 pub(crate) mod call;
 pub(crate) mod client;
 pub(crate) mod exchange;

@@ -5,7 +5,7 @@
 //! the library has nothing more to write.
 //!
 //! Invariants:
-//! - Exactly the written bytes are sent, in order.
+//! - Exactly the written bytes are sent, in order, except that [`BandwidthPings`] delays one frame.
 //! - Bytes stay in the buffer only while the connection's task runs, or while the socket is full
 //!   and will wake that task.
 //! - The buffer has a limit, beyond which writes wait for the socket.
@@ -30,7 +30,10 @@ use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{ping_limit::PingLimit, pings::Pings, resets::Resets, unread::Arrivals};
+use super::{
+    bandwidth::BandwidthPings, ping_limit::PingLimit, pings::Pings, resets::Resets,
+    unread::Arrivals,
+};
 
 /// A buffer of this size is sent before it accepts more. Each write wakes the client. With half
 /// this size, a large range over TLS takes a fifth longer, and twice this size gains nothing.
@@ -67,6 +70,8 @@ pub(super) struct Outgoing<S> {
     /// `None` on the client's end of a connection.
     resets: Option<Resets>,
     /// `None` on the client's end of a connection.
+    bandwidth: Option<BandwidthPings>,
+    /// `None` on the client's end of a connection.
     pub(super) arrivals: Option<Arrivals>,
 }
 
@@ -88,6 +93,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
             held_back: false,
             pings,
             resets: None,
+            bandwidth: None,
             arrivals: None,
         };
         let outgoing = Arc::new(Mutex::new(outgoing));
@@ -96,7 +102,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
 
     /// Writes the buffer to the socket. Returns `Pending` while the socket is full.
     pub(super) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.buffer.is_empty() {
+        if self.buffer.capacity() == 0 {
             // TLS may still hold records that the socket did not accept last time.
             return Pin::new(&mut self.stream).poll_flush(cx);
         }
@@ -155,12 +161,16 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         if let Some(resets) = &mut self.resets {
             resets.sent(bytes);
         }
+        if let Some(bandwidth) = &mut self.bandwidth {
+            bandwidth.sent(bytes);
+        }
     }
 
     /// Makes this the server's end, which logs the streams that the library rejects and follows the
     /// data that arrives. Must be called before anything is read or written.
     pub(super) fn serve(&mut self, remote: Option<SocketAddr>) {
         self.resets = Some(Resets::new(remote));
+        self.bandwidth = Some(BandwidthPings::new());
         self.arrivals = Some(Arrivals::new());
     }
 
@@ -173,6 +183,9 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// Returns whether reading was held back, in which case the caller must schedule the next turn
     /// itself.
     pub(super) fn end_turn(&mut self, has_more: bool) -> bool {
+        if let Some(bandwidth) = &mut self.bandwidth {
+            bandwidth.end_turn(&mut self.buffer);
+        }
         self.read_budget = if has_more { 0 } else { TURN_BYTES };
         std::mem::take(&mut self.held_back)
     }
