@@ -29,7 +29,7 @@ use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A frame up to this size is passed to the library without checking the flow control window. The
 /// check would wake the task needlessly, because the frame has been sent by then.
-const SHORT_BYTES: usize = 1024;
+const SHORT_BYTES: usize = 4096;
 /// After this many unchecked bytes on a stream, the sender waits until the client has accepted all
 /// of them.
 const UNCHECKED_MAX_BYTES: usize = 16 * 1024;
