@@ -102,17 +102,18 @@ async fn open(
     known: Extensions,
     settings: Settings,
 ) -> Result<BoxFuture<'static, Result<(), Broken>>, Broken> {
-    if settings.versions == Versions::Http1 {
-        return Ok(http1::serve(stream, application, known).map_err(Broken::Http1).boxed());
-    }
     let mut preface = Preface::default();
-    let is_read = tokio::select! {
-        read = tokio::time::timeout(SILENCE, preface.read(&mut stream)) => matches!(read, Ok(Ok(()))),
-        () = application.stopping() => false,
-    };
-    if !is_read {
-        return Ok(ready(Ok(())).boxed());
+    if settings.versions != Versions::Http1 {
+        let reading = tokio::time::timeout(SILENCE, preface.read(&mut stream));
+        let is_read = tokio::select! {
+            read = reading => matches!(read, Ok(Ok(()))),
+            () = application.stopping() => false,
+        };
+        if !is_read {
+            return Ok(ready(Ok(())).boxed());
+        }
     }
+
     let is_http2 = preface.is_http2() || settings.versions == Versions::Http2;
     let stream = Rewound::new(preface, stream);
     if is_http2 {

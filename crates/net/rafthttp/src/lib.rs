@@ -15,6 +15,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod boxed;
 mod cause;
 mod closed;
 pub mod codec;

@@ -18,10 +18,10 @@ use client_api::{accept, listener::Listener, services::stricter};
 use conditions::kinds::OTHER_LIMIT;
 use console::Reporter;
 use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use member_runtime::{handle::Handle, peers::client::lease::RENEWALS};
-use rafthttp::Served;
+use rafthttp::boxed::{Body, Handler};
 use tls::{Acceptor, retransmission::Tuned};
 use tokio::task::JoinSet;
 
@@ -32,8 +32,6 @@ const CONNECTIONS_MAX: usize = 4096;
 /// The timeout for a new connection's TLS handshake and first bytes. Members send a request at
 /// once, and a silent connection must not occupy a slot forever.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
-
-type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// The state that all peer connections share.
 #[derive(Clone)]
@@ -113,17 +111,18 @@ async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<P
     let stopping = server.handle.clone();
     let stalled = server.stalled;
     let member = server.handle.clone();
-    let respond = move |request: Request<Incoming>| {
+    let respond: Handler = Box::new(move |request: Request<Incoming>| {
         // Members use separate connections for Raft, whose messages hold the clients' values.
         has_small_messages.store(!request.uri().path().starts_with("/raft"), Relaxed);
         let server = server.clone();
         let sender = sender.clone();
-        async move { route(&server, &sender, request).await }
-    };
-    let shutdown = async move { stopping.progress().wait_peers_stopping().await };
+        Box::pin(async move { route(&server, &sender, request).await })
+    });
+    let shutdown = Box::pin(async move { stopping.progress().wait_peers_stopping().await });
+    let serving = rafthttp::boxed::serve_connection(Box::new(stream), stalled, respond, shutdown);
 
     rafthttp::direct(async move {
-        if let Err(error) = rafthttp::serve_connection(stream, stalled, respond, shutdown).await {
+        if let Err(error) = serving.await {
             http_stack::refusal::log_http1(remote, &error);
             if error.is_parse_version_h2() {
                 stricter::check_grpc_at_peer_url(&member, remote);
@@ -153,9 +152,9 @@ async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>)
         return refusal.map(boxed);
     }
 
-    let request = match transport.serve(request).await {
-        Served::Response(response) => return response.map(boxed),
-        Served::NotMine(request) => request,
+    let request = match rafthttp::boxed::serve(&transport, request).await {
+        Ok(response) => return response,
+        Err(request) => request,
     };
 
     match request.uri().path() {

@@ -4,6 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use conditions::kinds::{CONNECTION_LIMIT, OTHER_LIMIT};
 use executor::Cores;
+use futures_util::future::BoxFuture;
 use http::Extensions;
 use http_stack::{Settings, Versions, base::limits::SILENCE};
 use member_runtime::{auth::CommonName, calls::Ends, handle::Handle};
@@ -31,7 +32,21 @@ const LAST_RESPONSES: Duration = Duration::from_secs(1);
 
 /// Serves a listener until the member stops, and then drains its connections. Each connection runs
 /// on one of the threads of `cores`.
-pub async fn serve(
+///
+/// The future is boxed so that the code of all requests is compiled in this crate. An async
+/// function is compiled with its caller, which is optimized for size.
+#[inline(never)]
+pub fn serve(
+    bound: Bound,
+    handle: Handle,
+    settings: Settings,
+    access: Access,
+    cores: Arc<Cores>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(listen(bound, handle, settings, access, cores))
+}
+
+async fn listen(
     bound: Bound,
     handle: Handle,
     settings: Settings,
