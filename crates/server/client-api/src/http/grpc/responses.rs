@@ -175,12 +175,15 @@ impl Encoder {
     }
 }
 
+/// The default level takes up to 2.4 times as long, for an output that is 2 to 7% smaller.
+const GZIP_LEVEL: Compression = Compression::new(4);
+
 /// Compresses one message.
 struct Gzip(GzEncoder<Vec<u8>>);
 
 impl Gzip {
     fn new() -> Gzip {
-        Gzip(GzEncoder::new(vec![1; PREFIX_BYTES], Compression::default()))
+        Gzip(GzEncoder::new(vec![1; PREFIX_BYTES], GZIP_LEVEL))
     }
 
     fn write(&mut self, data: &[u8]) {
