@@ -72,7 +72,7 @@ pub(crate) async fn route(
         "/members/hashkv" => hash_kv(handle, request).await,
         "/leases" | "/leases/internal" | RENEWALS => lease(handle, request).await,
         "/downgrade/enabled" => downgrade_enabled(handle).await,
-        "/version" => reply(StatusCode::OK, JSON, peer_version_json(&handle.store).await),
+        "/version" => reply(StatusCode::OK, JSON, peer_version_json(&handle.store)),
         _ if path.starts_with(IN_SYNC) => in_sync(handle, &path[IN_SYNC.len()..]).await,
         _ => match path.strip_prefix(PROMOTE) {
             Some(_) if request.method() != Method::POST => method_not_allowed("POST"),

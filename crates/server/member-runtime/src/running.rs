@@ -309,6 +309,7 @@ pub(crate) fn handle_parts(
             compactions: CompactionProgress::new(finished),
             corrupt_rows: CorruptRows::default(),
             reversible,
+            storage_version: Ok(None).into(),
             disks: Disks::new(&options.snap_dir, log_disk(options)),
             window,
             backend: parts.backend.clone(),

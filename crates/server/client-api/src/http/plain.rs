@@ -10,12 +10,7 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{
-    disk::{StoreHandle, space::stalls},
-    handle::Handle,
-    operations::storage_version,
-    reports::exposition,
-};
+use member_runtime::{disk::StoreHandle, handle::Handle, reports::exposition};
 use tonic::body::Body;
 
 use super::health;
@@ -48,7 +43,7 @@ pub(crate) async fn route(
             if request.method() != Method::GET {
                 return method_not_allowed("GET");
             }
-            reply(StatusCode::OK, "application/json", version_json(&member.store).await)
+            reply(StatusCode::OK, "application/json", version_json(&member.store))
         }
         _ => go_error(StatusCode::NOT_FOUND, "404 page not found"),
     }
@@ -66,41 +61,34 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
 }
 
 fn gzipped(text: &[u8]) -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    // The library's level 1 uses fixed codes, with which text is a third larger.
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::new(2));
     encoder.write_all(text).expect("writing to a vector cannot fail");
     encoder.finish().expect("writing to a vector cannot fail")
 }
 
 /// Returns the versions of the server, the cluster and the storage schema.
-pub(crate) async fn version_json(handle: &StoreHandle) -> String {
-    versions(handle, version::SERVER, "").await
+pub(crate) fn version_json(handle: &StoreHandle) -> String {
+    versions(handle, version::SERVER, "")
 }
 
 /// Returns the versions for peers. A reversible member reports the etcd release that it can be
 /// rolled back to.
-pub async fn peer_version_json(handle: &StoreHandle) -> String {
+pub fn peer_version_json(handle: &StoreHandle) -> String {
     let release = handle.reversible.release(&handle.status.shared.membership());
     match release {
-        Some(release) => {
-            versions(handle, &release.to_string(), r#","oxetcdReversible":true"#).await
-        }
-        None => version_json(handle).await,
+        Some(release) => versions(handle, &release.to_string(), r#","oxetcdReversible":true"#),
+        None => version_json(handle),
     }
 }
 
-async fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
+fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
     let cluster =
         handle.status.shared.membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
     // Peers rely on the server and cluster versions, so those are reported even if this row is
-    // corrupt. A read transaction can block on a stalled disk, which a connection's thread must
-    // not.
-    let store = handle.clone();
-    let read = move || match stalls::troubles(&store).next() {
-        None => storage_version::version(&store).ok().flatten().map(|version| version.to_string()),
-        Some(_) => None,
-    };
-    let storage = executor::blocking(read).await.ok().flatten();
+    // corrupt.
+    let storage = handle.storage_version().ok().flatten().map(|version| version.to_string());
     let storage = storage.as_deref().unwrap_or("unknown");
     format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"{more}}}"#)
 }

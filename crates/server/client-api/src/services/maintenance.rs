@@ -19,7 +19,7 @@ use member_runtime::{
     auth::Caller,
     disk::{self, StoreHandle, space},
     handle::Handle,
-    operations::{downgrade, storage_version},
+    operations::downgrade,
 };
 use membership::Downgrade;
 use tonic::metadata::MetadataMap;
@@ -54,9 +54,15 @@ pub(crate) async fn alarm(
 }
 
 pub async fn status(member: &Handle, _: &Caller, _: StatusRequest) -> Result<StatusResponse> {
-    // A read transaction can block on a stalled disk, which a connection's thread must not.
-    let handle = member.store.clone();
-    blocking(move || Ok(full_status(&handle))).await
+    let mut status = status_in_memory(&member.store);
+    match member.store.storage_version() {
+        Ok(version) => {
+            status.storage_version = version.map(|it| it.to_string()).unwrap_or_default();
+        }
+        // The operator of a corrupt member needs the rest of the status.
+        Err(error) => status.errors.push(error.message().to_owned()),
+    }
+    Ok(status)
 }
 
 /// Responds when the space has been freed, or after four fifths of the client's timeout. The copy
@@ -151,20 +157,6 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     executor::blocking(work).await.unwrap_or_else(|_| Err(Error::Stopped.into()))
-}
-
-fn full_status(handle: &StoreHandle) -> StatusResponse {
-    let mut status = status_in_memory(handle);
-    if space::stalls::troubles(handle).next().is_none() {
-        match storage_version::version(handle) {
-            Ok(version) => {
-                status.storage_version = version.map(|it| it.to_string()).unwrap_or_default()
-            }
-            // The operator of a corrupt member needs the rest of the status.
-            Err(error) => status.errors.push(error.message().to_owned()),
-        }
-    }
-    status
 }
 
 /// Returns the status without the storage version. Even opening a read transaction can block on a

@@ -13,10 +13,7 @@ use client::error::Error as ClientError;
 use http::Method;
 
 use super::*;
-use member_runtime::{
-    common::RpcError,
-    operations::{members, storage_version},
-};
+use member_runtime::{common::RpcError, operations::members};
 
 use crate::life_cycle::bootstrap;
 
@@ -231,7 +228,7 @@ async fn a_downgrade_lowers_the_version_until_it_is_cancelled() {
         let text = |version: Option<::membership::Version>| version.map(|v| v.to_string());
         (
             text(cluster).unwrap_or_default(),
-            text(storage_version::version(&handle.store).unwrap()).unwrap_or_default(),
+            text(handle.store.storage_version().unwrap()).unwrap_or_default(),
         )
     };
     let all_at = |version: &str| {

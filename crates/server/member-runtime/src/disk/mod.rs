@@ -5,6 +5,7 @@ mod compaction;
 mod corrupt_rows;
 pub mod reversible;
 pub mod space;
+pub(crate) mod storage_version;
 mod store_handle;
 
 pub use self::{

@@ -5,11 +5,13 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use membership::Version;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{CompactionProgress, CorruptRows, reversible::Reversible, space::Disks};
 use crate::{
-    common::{Inbox, NodeEvent},
+    common::{Inbox, NodeEvent, RpcError},
     proposals::Proposer,
     status::MemberStatus,
     telemetry::Observers,
@@ -35,6 +37,7 @@ pub struct StoreParts {
     /// The state of the disks, including their free space.
     pub(crate) disks: Disks,
     pub reversible: Reversible,
+    pub(crate) storage_version: Mutex<Result<Option<Version>, RpcError>>,
     /// The operations that are applied but not yet committed to the backend.
     pub window: Arc<backend::Window>,
     pub backend: Arc<dyn backend::Backend>,
@@ -55,6 +58,12 @@ impl Deref for StoreHandle {
 impl StoreHandle {
     pub(crate) fn new(parts: StoreParts) -> StoreHandle {
         StoreHandle { inner: Arc::new(parts) }
+    }
+
+    /// Returns the storage version as it was read after the last commit. Unlike a read transaction,
+    /// this cannot block on a stalled disk.
+    pub fn storage_version(&self) -> Result<Option<Version>, RpcError> {
+        self.storage_version.lock().clone()
     }
 
     /// Waits until the history up to `revision` has been removed. Returns false if a corrupt page

@@ -9,23 +9,11 @@ use api::release::{self, Capability};
 use backend::{Op, schema::meta};
 use membership::Version;
 
+pub use crate::disk::storage_version::version;
 use crate::{
     common::RpcError,
     disk::{self, StoreHandle},
 };
-
-/// The version of a backend that has none recorded.
-const UNRECORDED: Version = Capability::ImpliedStorageVersion.oldest();
-
-/// Returns the storage version, or `None` while the backend is empty. Fails if its row is corrupt.
-pub fn version(handle: &StoreHandle) -> Result<Option<Version>, RpcError> {
-    let view = handle.backend.read()?;
-    if let Some(recorded) = meta::read_storage_version(&*view)? {
-        return Ok(Version::parse(&recorded));
-    }
-    let consistent = meta::read_consistent(&*view)?;
-    Ok(consistent.filter(|(_, term)| term.0 != 0).map(|_| UNRECORDED))
-}
 
 /// Brings the storage version in line with the cluster version, logs a change from `reported`, and
 /// returns the version to compare with next time. May block for a commit.

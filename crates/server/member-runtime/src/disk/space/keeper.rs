@@ -10,7 +10,10 @@ use api::{etcdserverpb::AlarmType, status::DISK_FULL};
 use backend::ReadTx;
 
 use super::{COMMIT_BYTES, Space};
-use crate::{common::fatal, disk::store_handle::StoreHandle};
+use crate::{
+    common::fatal,
+    disk::{storage_version, store_handle::StoreHandle},
+};
 
 /// The pause between attempts to commit to a full disk.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
@@ -67,7 +70,8 @@ pub(crate) fn refresh_size(handle: &StoreHandle) {
     measure(handle, false);
 }
 
-/// Works like [`refresh_size`], and also takes the logical size if rows have changed.
+/// Works like [`refresh_size`], and also takes the logical size and the storage version if
+/// rows have changed.
 pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) {
     if let Err(error) = try_measure(handle, rows_changed) {
         fatal("failed to read the backend size", &error);
@@ -83,6 +87,8 @@ fn try_measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), backend::
     let size = handle.backend.size()?;
     if rows_changed {
         handle.status.progress.set_db_logical(size.logical, handle.window.taken_growth());
+        let version = storage_version::version(handle);
+        *handle.storage_version.lock() = version;
     }
     handle
         .status
