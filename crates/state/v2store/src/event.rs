@@ -1,5 +1,7 @@
 //! Events, which describe the result of a request and are the responses of the keys API.
 
+use std::{fmt::Write as _, sync::Arc};
+
 use serde::{Deserialize, Serialize};
 
 use crate::text;
@@ -38,7 +40,7 @@ pub struct NodeView {
     /// The node's path.
     pub key: String,
     /// `None` for a directory.
-    pub value: Option<String>,
+    pub value: Option<Arc<str>>,
     pub dir: bool,
     pub expiration: Option<i64>,
     /// The seconds until the expiration, rounded up.
@@ -99,6 +101,9 @@ impl Event {
     }
 
     fn push_nodes(&self, out: &mut String, prefix: &str) {
+        out.reserve(
+            self.below.iter().map(|(_, node)| node).chain([&self.node]).map(json_bytes).sum(),
+        );
         push_open(out, &self.node, prefix);
         let mut open = vec![&self.node];
 
@@ -125,6 +130,12 @@ impl Event {
             }
         }
     }
+}
+
+/// Estimates the size of a node's JSON, with the escapes of a value that is JSON itself.
+fn json_bytes(node: &NodeView) -> usize {
+    let value = node.value.as_deref().map_or(0, str::len);
+    node.key.len() + value + value / 4 + 80
 }
 
 fn push_name(out: &mut String, name: &str) {
@@ -169,7 +180,7 @@ fn push_close(out: &mut String, node: &NodeView) {
     {
         if index != 0 {
             push_name(out, name);
-            out.push_str(&index.to_string());
+            write!(out, "{index}").expect("writing to a string cannot fail");
         }
     }
     out.push('}');

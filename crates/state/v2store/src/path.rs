@@ -17,7 +17,7 @@ pub(crate) fn split(path: &str) -> (&str, &str) {
 }
 
 pub(crate) fn child(directory: &str, name: &str) -> String {
-    if directory == "/" { format!("/{name}") } else { format!("{directory}/{name}") }
+    [if directory == "/" { "" } else { directory }, "/", name].concat()
 }
 
 /// Whether listings omit a node with this name.

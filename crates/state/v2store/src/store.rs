@@ -349,7 +349,7 @@ impl Store {
 
         let content = match dir {
             true => Content::Dir(BTreeMap::new()),
-            false => Content::File(value.to_owned()),
+            false => Content::File(value.into()),
         };
         self.index = next;
         let id = self.tree.add(parent, name, content, next, expire);
@@ -374,7 +374,7 @@ impl Store {
         let node = self.tree.node_mut(id);
         if let Content::File(old) = &mut node.content {
             if !ttl.refresh {
-                value.clone_into(old);
+                *old = value.into();
             }
             node.modified_index = index;
         }

@@ -1,7 +1,10 @@
 //! The tree of nodes and their expiry order. Nodes are stored by ID, so that deep paths need no
 //! recursion.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use crate::{Code, NodeView, path, text::SECOND_NS};
 
@@ -15,7 +18,7 @@ pub(crate) const KEYS: NodeId = 1;
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Content {
-    File(String),
+    File(Arc<str>),
     Dir(BTreeMap<String, NodeId>),
 }
 

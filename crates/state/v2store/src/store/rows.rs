@@ -180,7 +180,7 @@ impl Store {
             return Err("a node has an invalid path");
         }
         let content = match row.value {
-            Some(value) => Content::File(value),
+            Some(value) => Content::File(value.into()),
             None => Content::Dir(Default::default()),
         };
         let NodeRow { parent, name, created_index, modified_index, expire, .. } = row;
@@ -197,7 +197,7 @@ fn row(node: &Node) -> NodeRow {
         modified_index: node.modified_index,
         expire: node.expire,
         value: match &node.content {
-            Content::File(value) => Some(value.clone()),
+            Content::File(value) => Some(value.to_string()),
             Content::Dir(_) => None,
         },
     }

@@ -103,7 +103,7 @@ impl From<ViewJson> for NodeView {
     fn from(view: ViewJson) -> NodeView {
         NodeView {
             key: view.key,
-            value: view.value,
+            value: view.value.map(Into::into),
             dir: view.dir,
             expiration: view.expiration.and_then(|time| text::parse_time(&time)),
             ttl: view.ttl,
@@ -239,7 +239,7 @@ impl Store {
             let node: NodeJson<'_> = serde_json::from_str(raw.get())?;
             let content = match node.children.is_some() {
                 true => Content::Dir(BTreeMap::new()),
-                false => Content::File(node.value),
+                false => Content::File(node.value.into()),
             };
 
             let created_index = node.created_index;
