@@ -5,21 +5,19 @@
 //! until no other member is left.
 
 mod pick;
+mod pipes;
+mod relay;
 
-use std::{
-    collections::BTreeSet, future::pending, io, net::IpAddr, pin::pin, sync::Arc, time::Duration,
-};
+use std::{collections::BTreeSet, future::pending, io, net::IpAddr, sync::Arc, time::Duration};
 
 use go_flags::flag::{Flag, Flags, Kind};
 use go_text::url::split_host_port;
 use pick::{Remote, Remotes};
+use pipes::Pipes;
+use relay::relay;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink},
-    net::{
-        TcpListener, TcpStream,
-        tcp::{ReadHalf, WriteHalf},
-    },
+    net::{TcpListener, TcpStream},
     task::JoinSet,
 };
 
@@ -35,9 +33,6 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 /// The retry interval if `--retry-delay` is zero.
 const DEFAULT_RETRY: Duration = Duration::from_secs(5 * 60);
 const MIN_RETRY: Duration = Duration::from_millis(10);
-/// The silence of a member after which a stopping gateway closes a connection.
-const QUIET: Duration = Duration::from_secs(1);
-const BUFFER_BYTES: usize = 8 << 10;
 
 /// The flags of `etcd gateway start`.
 pub(crate) const FLAGS: &[Flag] = &[
@@ -150,11 +145,12 @@ async fn serve(
     stop: Stop,
 ) -> io::Error {
     let remotes = Arc::new(Remotes::new(remotes));
+    let pipes = Arc::new(Pipes::new());
     tokio::spawn(monitor(remotes.clone(), retry));
     loop {
         match listener.accept().await {
             Ok((socket, _)) => {
-                tokio::spawn(forward(socket, remotes.clone(), retry, stop.clone()));
+                tokio::spawn(forward(socket, remotes.clone(), pipes.clone(), retry, stop.clone()));
             }
             Err(error) if is_permanent(&error) => return error,
             Err(error) => {
@@ -170,52 +166,20 @@ fn is_permanent(error: &io::Error) -> bool {
 }
 
 /// Connects to a member, and copies data in both directions until both sides have closed.
-async fn forward(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration, stop: Stop) {
+async fn forward(
+    mut client: TcpStream,
+    remotes: Arc<Remotes>,
+    pipes: Arc<Pipes>,
+    retry: Duration,
+    stop: Stop,
+) {
     let Some(mut member) = connect(&remotes, retry).await else { return };
     tune(&client);
     let (from_client, to_client) = client.split();
     let (from_member, to_member) = member.split();
-    let requests = relay(from_client, to_member, pending());
-    let responses = relay(from_member, to_client, stop.clone().begun());
+    let requests = relay(from_client, to_member, &pipes, pending());
+    let responses = relay(from_member, to_client, &pipes, stop.clone().begun());
     tokio::join!(requests, responses);
-}
-
-/// Copies one direction. After a failure it reads on, because closing a socket that still receives
-/// data would reset it, and discard the rest of the other direction.
-async fn relay(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, stop: impl Future<Output = ()>) {
-    let copied = copy_until_quiet(&mut from, &mut to, stop).await;
-    let _gone = to.shutdown().await;
-    if let Err(error) = copied {
-        tracing::debug!(%error, "connection ended");
-        let _gone = copy(&mut from, &mut sink()).await;
-    }
-}
-
-/// Copies until the input ends, or until it pauses after `stop`. The gateway cannot see where a
-/// response ends, and a pause is the nearest sign.
-async fn copy_until_quiet(
-    from: &mut ReadHalf<'_>,
-    to: &mut WriteHalf<'_>,
-    stop: impl Future<Output = ()>,
-) -> io::Result<()> {
-    let mut buffer = vec![0; BUFFER_BYTES];
-    let mut stop = pin!(stop);
-    let mut is_stopping = false;
-    loop {
-        let count = tokio::select! {
-            biased;
-            count = from.read(&mut buffer) => count?,
-            () = &mut stop, if !is_stopping => {
-                is_stopping = true;
-                continue;
-            }
-            () = async { tokio::time::sleep(QUIET).await }, if is_stopping => 0,
-        };
-        if count == 0 {
-            return Ok(());
-        }
-        to.write_all(&buffer[..count]).await?;
-    }
 }
 
 /// Connects to an active member or, if there is none, to the first that has returned.
