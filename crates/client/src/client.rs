@@ -184,6 +184,19 @@ impl Client {
         self.shared.channel.clone().call(request).await
     }
 
+    /// Works like [`Client::range`], but returns the response without decoding it, for a proxy. It
+    /// does not check the member of [`Client::pinned_to`].
+    pub async fn range_encoded(
+        &self,
+        request: &api::etcdserverpb::RangeRequest,
+    ) -> Result<Bytes, Error> {
+        let path = api::method::Method::Range.path();
+        let request = request.encode_to_vec().into();
+        let codec = AnyCodec::without_decoding();
+        let response = self.start_unary(path, Policy::Repeatable, request, codec).await?;
+        Ok(*response.downcast().expect("the codec returns the bytes"))
+    }
+
     /// Lets this client and its clones open another connection to an endpoint when the others have
     /// reached the server's `--max-concurrent-streams`. Otherwise, a call waits for another to end.
     pub fn allow_more_connections(&self) {

@@ -3,7 +3,7 @@
 
 use std::any::Any;
 
-use bytes::{BufMut, Bytes};
+use bytes::{Buf as _, BufMut, Bytes};
 use prost::{DecodeError, Message};
 use tonic::{
     Status,
@@ -22,6 +22,11 @@ pub(crate) struct AnyCodec {
 impl AnyCodec {
     pub(crate) fn expecting<R: Message + Default + Send + 'static>() -> AnyCodec {
         AnyCodec { decode: |buffer| Ok(Box::new(R::decode(buffer)?)) }
+    }
+
+    /// Returns a codec whose response is the [`Bytes`] of the message.
+    pub(crate) fn without_decoding() -> AnyCodec {
+        AnyCodec { decode: |buffer| Ok(Box::new(buffer.copy_to_bytes(buffer.remaining()))) }
     }
 }
 

@@ -97,6 +97,14 @@ pub fn prefix(buffered: &[u8]) -> Option<(u8, usize)> {
     Some((header[0], len as usize))
 }
 
+/// Returns the message in `data`, if that is exactly one uncompressed message of at most `max`
+/// bytes.
+pub fn single(data: &Bytes, max: usize) -> Option<Bytes> {
+    let (flag, length) = prefix(data)?;
+    let plain = flag == 0 && length == data.len() - PREFIX_BYTES && length <= max;
+    plain.then(|| data.slice(PREFIX_BYTES..))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -109,6 +117,24 @@ mod tests {
             out.extend_from_slice(body);
         }
         out
+    }
+
+    #[test]
+    fn only_one_uncompressed_message_is_single() {
+        let of = |bytes: &'static [u8]| single(&Bytes::from_static(bytes), 3);
+        assert_eq!(of(b"\0\0\0\0\x02ab").unwrap(), "ab");
+        assert_eq!(of(b"\0\0\0\0\0").unwrap(), "");
+        for other in [
+            &b""[..],
+            b"\0\0\0",
+            b"\x01\0\0\0\x02ab",
+            b"\0\0\0\0\x02a",
+            b"\0\0\0\0\x02abc",
+            b"\0\0\0\0\x01a\0\0\0\0\x01b",
+            b"\0\0\0\0\x04abcd",
+        ] {
+            assert_eq!(of(other), None, "{other:?}");
+        }
     }
 
     #[test]

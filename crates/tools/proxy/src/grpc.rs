@@ -8,6 +8,7 @@
 mod broadcast;
 mod cache;
 mod caller;
+mod encoded;
 mod forward;
 mod http_paths;
 mod kv;

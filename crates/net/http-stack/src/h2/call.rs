@@ -43,7 +43,7 @@ impl Call {
     /// Returns the message, if there is exactly one, it is not compressed, and it has at most `max`
     /// bytes.
     pub(super) fn message(&self, max: usize) -> Option<Bytes> {
-        message(&self.data, max)
+        framing::single(&self.data, max)
     }
 
     /// Stops receiving, and converts the call for the fast path.
@@ -61,14 +61,6 @@ impl Call {
         body.counted = Some(counted);
         (self.head, body, self.respond)
     }
-}
-
-/// Returns the message in `data`, if that is exactly one uncompressed message of at most `max`
-/// bytes.
-fn message(data: &Bytes, max: usize) -> Option<Bytes> {
-    let (flag, length) = framing::prefix(data)?;
-    let plain = flag == 0 && length == data.len() - PREFIX_BYTES && length <= max;
-    plain.then(|| data.slice(PREFIX_BYTES..))
 }
 
 /// A call whose message is being received.
@@ -183,28 +175,5 @@ impl<M> Receiving<M> {
             self.call.data = self.pieces.freeze();
         }
         (!self.is_gone).then_some((self.method, self.call))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_single_uncompressed_message_takes_the_fast_path() {
-        let of = |bytes: &'static [u8]| message(&Bytes::from_static(bytes), 3);
-        assert_eq!(of(b"\0\0\0\0\x02ab").unwrap(), "ab");
-        assert_eq!(of(b"\0\0\0\0\0").unwrap(), "");
-        for other in [
-            &b""[..],
-            b"\0\0\0",
-            b"\x01\0\0\0\x02ab",
-            b"\0\0\0\0\x02a",
-            b"\0\0\0\0\x02abc",
-            b"\0\0\0\0\x01a\0\0\0\0\x01b",
-            b"\0\0\0\0\x04abcd",
-        ] {
-            assert_eq!(of(other), None, "{other:?}");
-        }
     }
 }

@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
+use api::etcdserverpb::{RangeRequest, ResponseHeader};
 use api::range::KeyRange;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use prost::Message as _;
+
+use super::encoded::EncodedRange;
 
 const ENTRIES_MAX: usize = 2048;
 const BYTES_MAX: usize = 256 << 20;
@@ -37,7 +38,7 @@ struct Inner {
 }
 
 struct Entry {
-    response: RangeResponse,
+    response: EncodedRange,
     bytes: usize,
     used: u64,
 }
@@ -59,7 +60,7 @@ fn overlap(a: &KeyRange, b: &KeyRange) -> bool {
 
 impl Cache {
     /// Looks up the response to a serializable read.
-    pub(crate) fn get(&self, identity: &Bytes, request: &RangeRequest) -> Option<RangeResponse> {
+    pub(crate) fn get(&self, identity: &Bytes, request: &RangeRequest) -> Option<EncodedRange> {
         self.0.lock().touch(&(identity.clone(), request.clone()))
     }
 
@@ -103,7 +104,7 @@ impl Cache {
 
 impl Pending<'_> {
     /// Caches the response, unless a write has affected it in the meantime.
-    pub(crate) fn finish(self, response: &RangeResponse) {
+    pub(crate) fn finish(self, response: &EncodedRange) {
         let mut inner = self.cache.0.lock();
         let touched = inner.pending.get(&self.number).is_none_or(|(_, touched)| *touched);
         if !touched {
@@ -124,8 +125,8 @@ impl Inner {
         self.clock
     }
 
-    fn insert(&mut self, key: Key, response: RangeResponse) {
-        let bytes = response.encoded_len();
+    fn insert(&mut self, key: Key, response: EncodedRange) {
+        let bytes = response.message.len();
         if bytes > BYTES_MAX / 8 {
             return;
         }
@@ -142,7 +143,7 @@ impl Inner {
         }
     }
 
-    fn touch(&mut self, key: &Key) -> Option<RangeResponse> {
+    fn touch(&mut self, key: &Key) -> Option<EncodedRange> {
         let now = self.tick();
         let entry = self.entries.get_mut(key)?;
         let before = std::mem::replace(&mut entry.used, now);
@@ -202,6 +203,8 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use api::etcdserverpb::RangeResponse;
+
     use super::*;
 
     fn read(key: &str, end: &str) -> RangeRequest {
@@ -210,8 +213,8 @@ mod tests {
         RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() }
     }
 
-    fn response(count: i64) -> RangeResponse {
-        RangeResponse { count, ..RangeResponse::default() }
+    fn response(count: i64) -> EncodedRange {
+        EncodedRange::of(&RangeResponse { count, ..RangeResponse::default() })
     }
 
     fn keep(cache: &Cache, request: RangeRequest, count: i64) {
@@ -219,7 +222,7 @@ mod tests {
     }
 
     fn kept(cache: &Cache, request: &RangeRequest) -> Option<i64> {
-        cache.get(&Bytes::new(), request).map(|response| response.count)
+        cache.get(&Bytes::new(), request).map(|response| response.decode().unwrap().count)
     }
 
     #[test]
@@ -249,7 +252,7 @@ mod tests {
         for (request, revision) in
             [(read("a", ""), 4), (read("b", ""), 5), (read("c", ""), 6), (past, 5)]
         {
-            let response = RangeResponse { header: Some(at(revision)), ..response(1) };
+            let response = EncodedRange { header: Some(at(revision)), ..response(1) };
             cache.begin(Bytes::new(), request).finish(&response);
         }
         cache.expire(&at(5));

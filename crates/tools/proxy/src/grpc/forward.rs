@@ -101,7 +101,7 @@ pub(crate) async fn count_operations(request: Request<Body>) -> Result<Request<B
 }
 
 /// Reads the only message of a call, with its prefix.
-async fn read_message(mut body: Body) -> Result<Bytes, Status> {
+pub(crate) async fn read_message(mut body: Body) -> Result<Bytes, Status> {
     let mut whole = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 use super::{
     cache::Cache,
     caller::Caller,
+    encoded::EncodedRange,
     metrics::Metrics,
     upstream::{Reply, Upstream, status},
 };
@@ -26,6 +27,24 @@ pub(crate) struct KvProxy {
 }
 
 impl KvProxy {
+    pub(crate) async fn range_encoded(
+        &self,
+        caller: &Caller,
+        request: RangeRequest,
+    ) -> Result<EncodedRange, Status> {
+        if request.serializable {
+            if let Some(response) = self.cache.get(&caller.identity(), &request) {
+                self.metrics.cache_hits.inc();
+                return Ok(response);
+            }
+            self.metrics.cache_misses.inc();
+        }
+        let pending = self.cache.begin(caller.identity(), request.clone());
+        let response = self.upstream.range_encoded(caller, request).await.map_err(status)?;
+        pending.finish(&response);
+        Ok(response)
+    }
+
     /// Invalidates the keys that a transaction may change. It also invalidates the keys that it
     /// compares, so that a client whose comparison failed does not read the same stale value again.
     fn invalidate_txn(&self, txn: &TxnRequest) {
@@ -58,18 +77,8 @@ impl Kv for KvProxy {
 
     async fn range(&self, request: Request<RangeRequest>) -> Reply<RangeResponse> {
         let caller = Caller::of(request.metadata());
-        let request = request.into_inner();
-        if request.serializable {
-            if let Some(response) = self.cache.get(&caller.identity(), &request) {
-                self.metrics.cache_hits.inc();
-                return Ok(Response::new(response));
-            }
-            self.metrics.cache_misses.inc();
-        }
-        let pending = self.cache.begin(caller.identity(), request.clone());
-        let response = self.upstream.range(&caller, request).await.map_err(status)?;
-        pending.finish(&response);
-        Ok(Response::new(response))
+        let response = self.range_encoded(&caller, request.into_inner()).await?;
+        response.decode().map(Response::new).map_err(status)
     }
 
     async fn range_stream(&self, _: Request<RangeRequest>) -> Reply<Self::RangeStreamStream> {

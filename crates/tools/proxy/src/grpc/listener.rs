@@ -73,7 +73,9 @@ pub(crate) async fn serve(
         let _ = stream.set_nodelay(true);
         let acceptor = acceptor.clone();
         let proxy = proxy.clone();
-        tokio::spawn(serve_connection(stream, acceptor, proxy, surface, stop.clone()));
+        // A connection wakes itself for each response, for which tokio would wake another thread.
+        let serving = serve_connection(stream, acceptor, proxy, surface, stop.clone());
+        tokio::spawn(rafthttp::direct(serving));
     }
 }
 

@@ -3,24 +3,29 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use api::{
-    etcdserverpb::{kv_server::KvServer, lease_server::LeaseServer, watch_server::WatchServer},
+    etcdserverpb::{
+        RangeRequest, kv_server::KvServer, lease_server::LeaseServer, watch_server::WatchServer,
+    },
     method::Method,
 };
+use bytes::Bytes;
 use client::{client::Client, endpoint::Endpoint};
 use http::{HeaderMap, Request, Response, StatusCode, Version, header, request::Parts as Head};
-use http_body_util::BodyExt as _;
+use http_body_util::{Full, StreamBody};
 use http_stack::{
-    Application, Incoming, Settings, UnaryCall, Versions, Work,
-    grpc::{self, ENCODING, is_call, not_grpc, split_path, unknown_service},
+    Application, Incoming, LARGE_MESSAGE_BYTES, Settings, UnaryCall, Versions, Work, framing,
+    grpc::{self, ENCODING, PREFIX_BYTES, is_call, not_grpc, split_path, unknown_service},
     reply::{go_error, reply},
 };
+use hyper::body::Frame;
 use prost::Message as _;
-use tonic::{Code, Status, body::Body};
+use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 use tower_service::Service as _;
 
 use super::{
     broadcast::Broadcasts,
     cache::Cache,
+    caller::Caller,
     forward::{self, Limits},
     http_paths as paths,
     kv::{KvProxy, OnDrop},
@@ -47,6 +52,7 @@ pub(crate) enum Surface {
 /// The state that all connections share.
 pub(crate) struct Proxy {
     kv: KvServer<KvProxy>,
+    ranges: KvProxy,
     watch: WatchServer<WatchProxy>,
     lease: LeaseServer<LeaseProxy>,
     upstream: Arc<Upstream>,
@@ -99,7 +105,8 @@ impl Proxy {
             };
         }
         Ok(Proxy {
-            kv: limited!(KvServer, kv),
+            kv: limited!(KvServer, kv.clone()),
+            ranges: kv,
             watch: limited!(WatchServer, watch),
             lease: limited!(LeaseServer, lease),
             proxy_list: ProxyList::begin(&upstream, options),
@@ -233,6 +240,11 @@ impl Proxy {
                     Err(status) => Ok(status.into_http()),
                 }
             }
+            "etcdserverpb.KV"
+                if path == Method::Range.path() && !request.headers().contains_key(ENCODING) =>
+            {
+                Ok(self.range(request).await.unwrap_or_else(Status::into_http))
+            }
             "etcdserverpb.KV" => self.kv.clone().call(request).await,
             "etcdserverpb.Watch" => self.watch.clone().call(request).await,
             "etcdserverpb.Lease" => self.lease.clone().call(request).await,
@@ -240,7 +252,7 @@ impl Proxy {
                 if path == Method::MemberList.path() && self.proxy_list.is_some() =>
             {
                 let members = self.proxy_list.as_ref().map(ProxyList::members).unwrap_or_default();
-                Ok(one_message(&members.encode_to_vec()))
+                Ok(one_message(members.encode_to_vec().into()))
             }
             "etcdserverpb.Cluster"
             | "etcdserverpb.Maintenance"
@@ -256,6 +268,22 @@ impl Proxy {
             _ => Ok(Status::unimplemented(unknown_service(path)).into_http()),
         };
         response
+    }
+
+    /// Serves a range without decoding its response. tonic judges a request that is not exactly one
+    /// valid message.
+    async fn range(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let (head, body) = request.into_parts();
+        let framed = forward::read_message(body).await?;
+        let message = framing::single(&framed, forward::REQUEST_MAX);
+        let Some(range) = message.and_then(|message| RangeRequest::decode(message).ok()) else {
+            let request = Request::from_parts(head, Body::new(Full::new(framed)));
+            let Ok(response) = self.kv.clone().call(request).await;
+            return Ok(response);
+        };
+
+        let caller = Caller::of(&MetadataMap::from_headers(head.headers));
+        Ok(one_message(self.ranges.range_encoded(&caller, range).await?.message))
     }
 }
 
@@ -365,13 +393,16 @@ fn is_repeatable(method: Method) -> bool {
 }
 
 /// Returns a successful response with one message.
-fn one_message(message: &[u8]) -> Response<Body> {
-    let length = u32::try_from(message.len()).expect("a member list is small");
-    let framed = [&[0][..], &length.to_be_bytes(), message].concat();
+fn one_message(mut message: Bytes) -> Response<Body> {
+    // Only the start of a large message is copied.
+    let length = u32::try_from(message.len()).expect("gRPC has delivered it, or it is small");
+    let start = message.split_to(message.len().min(LARGE_MESSAGE_BYTES - PREFIX_BYTES));
+    let start = Bytes::from([&[0][..], &length.to_be_bytes(), &start].concat());
+
     let mut trailers = HeaderMap::new();
-    trailers.insert("grpc-status", http::HeaderValue::from_static("0"));
-    let body = http_body_util::Full::new(bytes::Bytes::from(framed));
-    grpc::response(Body::new(body.with_trailers(async move { Some(Ok(trailers)) })))
+    trailers.insert(Status::GRPC_STATUS, http::HeaderValue::from_static("0"));
+    let frames = [Frame::data(start), Frame::data(message), Frame::trailers(trailers)];
+    grpc::response(Body::new(StreamBody::new(tokio_stream::iter(frames.map(Ok::<_, Status>)))))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use api::{
 use client::{client::Client, error::Error, watch::Watcher};
 use tonic::{Code, Status};
 
-use super::{caller::Caller, namespace::Namespace};
+use super::{caller::Caller, encoded::EncodedRange, namespace::Namespace};
 
 /// How often each member may return a stale revision before a read fails.
 const ROUNDS: usize = 5;
@@ -49,20 +49,36 @@ impl Upstream {
     pub(crate) async fn range(
         &self,
         caller: &Caller,
-        mut request: RangeRequest,
+        request: RangeRequest,
     ) -> Result<RangeResponse, Error> {
+        self.range_encoded(caller, request).await?.decode()
+    }
+
+    pub(crate) async fn range_encoded(
+        &self,
+        caller: &Caller,
+        mut request: RangeRequest,
+    ) -> Result<EncodedRange, Error> {
         self.check_key(&request.key)?;
         self.namespace.add_prefix(&mut request.key, &mut request.range_end);
         let client = caller.client(&self.client);
         for _ in 0..=ROUNDS * client.endpoints().len() {
-            let mut response = client.range(request.clone()).await?;
+            let response = EncodedRange::new(client.range_encoded(&request).await?)?;
             if self.observe(response.header.as_ref()) || !request.serializable {
-                self.namespace.strip_kvs(&mut response.kvs);
-                return Ok(response);
+                return self.strip_range(response);
             }
         }
         let text = "etcdclient: no cluster members have a revision higher than the previously received revision";
         Err(Error::Status { code: Code::Unknown, message: text.to_owned() })
+    }
+
+    fn strip_range(&self, response: EncodedRange) -> Result<EncodedRange, Error> {
+        if !self.namespace.is_set() {
+            return Ok(response);
+        }
+        let mut response = response.decode()?;
+        self.namespace.strip_kvs(&mut response.kvs);
+        Ok(EncodedRange::of(&response))
     }
 
     pub(crate) async fn put(
