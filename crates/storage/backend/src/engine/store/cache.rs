@@ -35,6 +35,8 @@ const REVIEW_EVENTS: usize = 64;
 /// of a file that fits were in memory, only every [`SAMPLE`]th read asks.
 const HITS_TRUSTED: usize = 50_000;
 const SAMPLE: u8 = 64;
+/// A file up to this size is also trusted if all of it is in memory, which one call finds out.
+const WHOLE_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Default)]
 pub(super) struct Cache {
@@ -102,8 +104,15 @@ impl DataFile {
     pub(super) fn note_length(&self, map: &Map) {
         let before = self.cache.file_bytes();
         let bytes = self.measure(map);
-        if self.cache.is_review_due() || before / REVIEW_BYTES != bytes / REVIEW_BYTES {
+        let is_due = self.cache.is_review_due();
+        if is_due || before / REVIEW_BYTES != bytes / REVIEW_BYTES {
             self.review_cache(map);
+        }
+
+        let may_ask = is_due && bytes <= WHOLE_BYTES_MAX && !self.cache.is_exceeded();
+        let is_trusted = self.cache.hits.load(Relaxed) >= HITS_TRUSTED;
+        if may_ask && !is_trusted && map.missing(&(0..bytes)).is_empty() {
+            self.cache.count_hits(HITS_TRUSTED);
         }
     }
 
@@ -168,6 +177,7 @@ impl DataFile {
     }
 
     fn drop_later(&self, map: &Map, extent: Extent) {
+        self.cache.hits.store(0, Relaxed);
         let mut scanned = self.cache.scanned.lock();
         let (extents, bytes) = &mut *scanned;
         let mut oldest = Vec::new();

@@ -138,3 +138,18 @@ fn deletions_read_only_their_rows() {
         assert!(cached_bytes(&file) < SCANNED_BYTES * 9 / 8);
     });
 }
+
+#[test]
+fn a_file_is_trusted_from_the_start_only_if_all_of_it_is_in_memory() {
+    for_sizes(&VALUE_BYTES[..1], |value_bytes| {
+        let (file, _, dir) = scattered(value_bytes);
+        drop(file);
+        let doubts = || {
+            let file = DataFile::open(dir.path(), LmdbOptions::default()).unwrap();
+            (0..SAMPLE).filter(|_| file.cache.is_in_doubt()).count()
+        };
+        assert_eq!(doubts(), SAMPLE.into());
+        fs::read(dir.path().join(crate::engine::DATA_NAME)).unwrap();
+        assert_eq!(doubts(), 1);
+    });
+}
