@@ -14,7 +14,7 @@
 pub mod fault;
 mod fs;
 pub mod mem;
-#[allow(clippy::disallowed_methods, reason = "the files of the kernel")]
+#[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the files of the kernel")]
 pub mod memory;
 #[allow(clippy::disallowed_methods, reason = "the files of the kernel")]
 pub mod mounts;

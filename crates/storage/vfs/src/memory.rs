@@ -6,7 +6,8 @@
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    fs,
+    io::{self, Read as _},
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -51,7 +52,7 @@ pub type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
 /// of descriptors, this returns its previous text, so that a limit does not seem to be gone.
 pub fn read(path: &Path) -> Option<String> {
     static PREVIOUS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
-    let result = fs::read(path);
+    let result = read_unsized(path);
     let mut previous = PREVIOUS.lock();
     match result {
         Ok(bytes) if !bytes.is_empty() => {
@@ -62,6 +63,13 @@ pub fn read(path: &Path) -> Option<String> {
         _ => {}
     }
     previous.get(path).cloned()
+}
+
+/// The kernel's files report no size, so `fs::read` would ask for it and then begin with 32 bytes.
+fn read_unsized(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(4096);
+    fs::File::open(path)?.take(u64::MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 pub fn field(read: Read<'_>, file: &str, name: &str) -> Option<u64> {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::{handle::Handle, watchers::WatchCommand};
 
-/// The interval while a request is about to time out or clients hold memory.
+/// The interval while memory could become short, or while a request is about to time out or has no
+/// route to the leader.
 const EXPIRY: Duration = Duration::from_millis(100);
 /// The interval otherwise. A request's timeout is longer, so a new request need not wake the task.
 const EXPIRY_IDLE: Duration = Duration::from_secs(1);
@@ -31,16 +32,15 @@ pub async fn run(handle: Handle) {
             read_at_ms = now_ms + LIMIT_READING_MS;
             follow_memory(&handle, vfs::memory::memory_bytes());
         }
-        let holds_memory = clients.sweep(now_ms);
+        let is_tight = clients.sweep(now_ms);
 
         let route = (progress.term(), proposer.status.active_since(progress.leader()));
-        if (route.1.is_some() || proposer.status.leads())
-            && last_route.replace(route) != Some(route)
-        {
+        let has_route = route.1.is_some() || proposer.status.leads();
+        if has_route && last_route.replace(route) != Some(route) {
             clients.begin_epoch();
         }
 
-        let is_busy = holds_memory || left.is_some_and(|left| left <= EXPIRY_IDLE);
+        let is_busy = is_tight || left.is_some_and(|left| left <= EXPIRY_IDLE || !has_route);
         tokio::select! {
             () = executor::next_tick(if is_busy { EXPIRY } else { EXPIRY_IDLE }) => {}
             changed = leader.changed() => changed.expect("the sender is in the proposer"),

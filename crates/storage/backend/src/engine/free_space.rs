@@ -48,7 +48,7 @@ fn may_use_reserve(path: &Path) -> Option<bool> {
     }))?;
     // The last ID is the one for files. It differs from the others while root repairs a user's data
     // dir.
-    let status = read("/proc/thread-self/status")?;
+    let status = vfs::memory::read(Path::new("/proc/thread-self/status"))?;
     let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
     Some(ids.split_whitespace().last()?.parse::<u32>() == Ok(owner))
 }

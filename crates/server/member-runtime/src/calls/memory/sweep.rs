@@ -17,6 +17,8 @@ use crate::{
 const STALLED_MS: u64 = 4000;
 /// The budget that remains however little memory the machine reports as available.
 const ESTIMATED_BYTES_MIN: usize = 128 << 20;
+/// With less of the budget left than this, the member could fill it between two rare sweeps.
+const AMPLE_BYTES: usize = 1 << 30;
 
 /// Returns the budget of a member that needs `own` for itself, and could grow to `available`.
 ///
@@ -50,8 +52,8 @@ impl Clients {
         (self.budget.limits.memory_bytes() / 8 * 7).saturating_sub(self.budget.own.load(Relaxed))
     }
 
-    /// Resizes the budget, and closes stalled connections after a shortage. Returns
-    /// whether clients hold memory.
+    /// Resizes the budget, and closes stalled connections after a shortage. Returns whether clients
+    /// hold memory that could become short, so that the next sweep must follow soon.
     pub(crate) fn sweep(&self, now_ms: u64) -> bool {
         let this = &self.budget;
         let (reserved, limit) = self.measure(0);
@@ -62,7 +64,8 @@ impl Clients {
         let mut since = this.short_since.lock();
         let is_over = reserved > limit + limit / 8;
         let waited = since.map_or(u64::MAX, |since| now_ms - since);
-        if (this.lacks.swap(false, Relaxed) || is_over) && waited >= STALLED_MS {
+        let is_short = this.lacks.swap(false, Relaxed) || is_over;
+        if is_short && waited >= STALLED_MS {
             *since = Some(now_ms);
             let mut stalled = Vec::new();
             let mut is_needed = is_over;
@@ -83,7 +86,7 @@ impl Clients {
                 to_close(limit, stalled).iter().for_each(|connection| connection.evict());
             }
         }
-        reserved > 0
+        reserved > 0 && (is_short || limit.saturating_sub(reserved) < AMPLE_BYTES)
     }
 }
 

@@ -200,3 +200,15 @@ async fn a_waiting_response_fails_only_when_no_other_on_its_connection_moves() {
     assert!(refusal.message().contains("has advanced for a minute"), "{refusal:?}");
     assert_eq!(tonic::Status::from(refusal).code(), tonic::Code::ResourceExhausted);
 }
+
+#[test]
+fn sweeps_are_frequent_only_while_clients_hold_memory_that_could_become_short() {
+    for (ceiling, held, is_frequent) in
+        [(4096, 0, false), (4096, 1, false), (4096, 3500, true), (512, 0, false), (512, 1, true)]
+    {
+        let [connection] = connections_under(Some(ceiling * MIB));
+        connection.clients.budget.limits.set_memory_bytes(64 << 30);
+        let _held = connection.hold(held * MIB);
+        assert_eq!(connection.clients.sweep(0), is_frequent, "{held} of {ceiling} MiB");
+    }
+}
