@@ -30,7 +30,7 @@ use crate::{
     reads::{RangeReaders, Reader},
     status::{MemberStatus, Monitoring, Progress, backup::Backup},
     telemetry::Observers,
-    watchers::{Backlog, WatchCommand},
+    watchers::{Backlog, StreamRequest, WatchCommand},
 };
 
 /// Gives access to all parts of a running member. It is cheap to clone.
@@ -139,6 +139,12 @@ impl Handle {
     /// Asks the node thread for the current Raft state.
     pub async fn inspect_raft(&self) -> Option<Inspection> {
         node_event::inspect(&self.inner.node_inbox).await
+    }
+
+    /// Passes a request to the watch hub. It takes effect after the caller's earlier commands.
+    pub fn ask_watch_hub(&self, request: StreamRequest) {
+        let revision = self.shared().store.revision();
+        self.watch_backlog.submit(&self.watch, request, revision, &self.watch_stats);
     }
 
     /// Advances Raft's election timer by this many ticks, as if that time had passed.

@@ -116,6 +116,8 @@ pub struct WatchHub {
     with_prev_kv: usize,
     streams: BTreeMap<StreamId, Stream>,
     synced: Group,
+    /// From this revision on, every synced watcher has reached its start.
+    all_started: i64,
     waiting: Group,
     scheduler: Scheduler,
     lanes: lanes::Lanes,
@@ -143,6 +145,7 @@ impl WatchHub {
             with_prev_kv: 0,
             streams: BTreeMap::new(),
             synced: Group::new(),
+            all_started: 0,
             waiting: Group::new(),
             scheduler: Scheduler::default(),
             lanes: lanes::Lanes::default(),
@@ -302,6 +305,7 @@ impl WatchHub {
     fn make_synced(&mut self, slot: Slot) {
         debug_assert!(self.watcher(slot).cursor > self.revision, "a synced watcher has caught up");
         self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
+        self.all_started = self.all_started.max(self.watcher(slot).reports_from());
         let watcher = self.watcher_mut(slot);
         watcher.state = State::Synced;
         watcher.skip = Skip::Possible;

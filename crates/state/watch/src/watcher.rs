@@ -29,14 +29,6 @@ impl Start {
             Start::At(revision) => revision,
         }
     }
-
-    /// Whether a progress notification at `revision` may be sent. etcd sends none before the start
-    /// revision.
-    fn reached_by(self, revision: i64) -> bool {
-        match self {
-            Start::After(first) | Start::At(first) => first <= revision,
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,12 +130,18 @@ impl Watcher {
         self.cursor <= main && self.located_ahead().is_none_or(|it| it.matches.main > main)
     }
 
-    /// Whether the hub's `revision` may be reported as this watcher's progress. A watcher that is
-    /// ahead of the hub has received later events, and a lower revision would make its client
-    /// receive them again after reconnecting.
+    /// Returns the lowest revision that may be reported as its progress. As in etcd, that is not
+    /// before its start. A watcher that is ahead of the hub has received later events, and a lower
+    /// revision would make its client receive them again after reconnecting.
+    pub(crate) fn reports_from(&self) -> i64 {
+        let (Start::After(start) | Start::At(start)) = self.spec.start;
+        start.max(self.cursor.saturating_sub(1))
+    }
+
+    /// Whether the hub's `revision` may be reported as this watcher's progress.
     pub(crate) fn may_report(&self, revision: i64) -> bool {
         let synced = self.state == State::Synced || is_on(Mutant::ProgressUnsynced);
-        let reached = self.cursor <= revision + 1 && self.spec.start.reached_by(revision);
+        let reached = self.reports_from() <= revision;
         synced && (reached || is_on(Mutant::FutureProgress))
     }
 }

@@ -37,7 +37,7 @@ use watch::{
 };
 
 use self::withdrawal::Withdrawal;
-use super::{Result, failure, kv, lease, watch::Subscription};
+use super::{Result, kv, lease, watch::Subscription};
 
 /// The TTL of the lease that is granted if the client has none.
 const LEASE_TTL_S: i64 = 60;
@@ -445,7 +445,6 @@ pub(super) struct Events {
 impl Events {
     /// Returns the next events, with the revision of their header.
     pub(super) async fn next(&mut self) -> Result<(i64, Arc<[Event]>)> {
-        let lost = || failure(Code::Unknown, "lost watcher waiting for delete");
         let status = self.subscription.commands.member.status.clone();
 
         loop {
@@ -456,7 +455,7 @@ impl Events {
             }
 
             let item = tokio::select! {
-                item = poll_fn(|cx| self.subscription.poll_item(cx)) => item.ok_or_else(lost)?,
+                item = poll_fn(|cx| self.subscription.poll_item(cx)) => item,
                 () = status.progress.wait_stopping() => return Err(Error::Stopped.into()),
             };
             if let Item::Delivery(delivery) = &item {

@@ -1,7 +1,7 @@
 //! The Watch service. One stream carries many watchers (`docs/internals/spec/grpc.md`, section 5).
 //!
-//! A task for each stream checks its requests and passes them to the watch thread. The replies to
-//! those requests and the watch thread's events share one queue, which [`Responses`] reads.
+//! A task for each stream checks its requests and passes them to the watch hub. The replies to
+//! those requests and the hub's events share one queue, which [`Responses`] reads.
 
 mod large;
 mod memory;
@@ -90,7 +90,7 @@ pub(crate) async fn watch(
         dropped: HashSet::new(),
         permissions,
         redirect,
-        sent: SentEvents::new(&member.observers().metrics),
+        sent: SentEvents::default(),
     })
 }
 
@@ -305,12 +305,9 @@ impl Stream for Responses {
                 }
             }
 
-            let item = match this.subscription.poll_item(cx) {
-                Poll::Ready(Some(item)) => item,
-                none => {
-                    this.publish();
-                    return none.map(|_| None);
-                }
+            let Poll::Ready(item) = this.subscription.poll_item(cx) else {
+                this.publish();
+                return Poll::Pending;
             };
 
             let metrics = &this.member.observers().metrics;

@@ -1,5 +1,5 @@
 //! The watch thread. It passes applied changes and the requests of streams to the hub, and lets
-//! watchers that are behind catch up in between. While it is idle, the apply thread may use the hub
+//! watchers that are behind catch up in between. While it is idle, other threads may use the hub
 //! (see [`backlog`](super::backlog)).
 
 use std::{
@@ -190,17 +190,9 @@ impl WatchLoop<'_> {
                     self.timers.ticks.remove(&(at, stream));
                 }
             }
-            WatchCommand::Create(key, spec, compacted) => {
-                self.hub.create(key, *spec, compacted);
-            }
-            WatchCommand::Cancel(key, done) => {
-                self.hub.cancel(key);
-                let _gone = done.send(());
-            }
-            WatchCommand::Progress(stream, done) => {
-                self.hub.progress(stream, &history, self.outlets);
-                let _gone = done.send(());
-            }
+            WatchCommand::Request(request) => request.execute(self.hub, |hub, stream| {
+                hub.progress(stream, &history, self.outlets);
+            }),
             WatchCommand::HasCapacity(stream) => self.hub.resume_stream(stream),
             WatchCommand::Loaded(load) => self.hub.loaded(&load),
             WatchCommand::Resume => {}

@@ -6,7 +6,7 @@ use api::{event::Changes, range::KeyRange};
 use tokio::sync::oneshot;
 use watch::{
     delivery::{StreamId, WatcherKey},
-    hub::Load,
+    hub::{Load, WatchHub},
     watcher::WatcherSpec,
 };
 
@@ -21,13 +21,7 @@ pub enum WatchCommand {
     /// A client opened a stream.
     Open(StreamId, Arc<Outlet>),
     Close(StreamId),
-    /// Add a watcher, which was requested at this compact revision.
-    Create(WatcherKey, Box<WatcherSpec>, i64),
-    /// Remove a watcher. The reply confirms that it will send no more events.
-    Cancel(WatcherKey, oneshot::Sender<()>),
-    /// A client requests a progress notification. The reply confirms that the request was
-    /// processed.
-    Progress(StreamId, oneshot::Sender<()>),
+    Request(StreamRequest),
     /// A stream that was full has capacity again.
     HasCapacity(StreamId),
     /// What streams were waiting for has been read from the disk.
@@ -38,6 +32,35 @@ pub enum WatchCommand {
     /// A task asks for a list of all watchers.
     Survey(oneshot::Sender<Vec<Surveyed>>),
     Stop,
+}
+
+/// What the client of an open stream asks of the hub.
+pub enum StreamRequest {
+    /// Add a watcher, which was requested at this compact revision.
+    Create(WatcherKey, Box<WatcherSpec>, i64),
+    /// Remove a watcher. The reply confirms that it will send no more events.
+    Cancel(WatcherKey, oneshot::Sender<()>),
+    /// Send a progress notification. The reply confirms that the request was processed.
+    Progress(StreamId, oneshot::Sender<()>),
+}
+
+impl StreamRequest {
+    /// Executes the request. `report` responds to one for progress.
+    pub(crate) fn execute(self, hub: &mut WatchHub, report: impl FnOnce(&mut WatchHub, StreamId)) {
+        match self {
+            StreamRequest::Create(key, spec, compacted) => {
+                hub.create(key, *spec, compacted);
+            }
+            StreamRequest::Cancel(key, done) => {
+                hub.cancel(key);
+                let _gone = done.send(());
+            }
+            StreamRequest::Progress(stream, done) => {
+                report(hub, stream);
+                let _gone = done.send(());
+            }
+        }
+    }
 }
 
 /// A watcher at one moment.

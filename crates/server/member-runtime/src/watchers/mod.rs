@@ -4,9 +4,10 @@
 pub(crate) mod backlog;
 mod command;
 mod outlet;
+mod queue;
 
 pub(crate) use self::{backlog::Backlog, command::Surveyed};
 pub use self::{
-    command::WatchCommand,
+    command::{StreamRequest, WatchCommand},
     outlet::{Item, Outlet},
 };

@@ -1,15 +1,19 @@
 //! The queue of one watch stream, whose events count against the memory budget of its connection.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering},
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    task::{Context, Poll, ready},
 };
 
 use api::etcdserverpb::WatchResponse;
 use member_core::fair::memory::SMALL_BYTES;
-use tokio::sync::mpsc;
 use watch::delivery::{Delivery, Full};
 
+use super::queue::Queue;
 use crate::calls::{self, Connection, Need};
 
 /// Bytes of events that may wait for one slow stream.
@@ -28,7 +32,7 @@ pub enum Item {
 /// The queue of one stream. The hub and the stream's request reader fill it, and the response
 /// sender drains it.
 pub struct Outlet {
-    queue: mpsc::Sender<Item>,
+    queue: Queue<Item>,
     bytes: AtomicUsize,
     full: AtomicBool,
     connection: Option<Arc<Connection>>,
@@ -50,19 +54,21 @@ impl Drop for Outlet {
 impl Outlet {
     /// Creates a queue of at most `limit` items, which is charged to the connection of the current
     /// call.
-    pub fn new(limit: usize) -> (Arc<Outlet>, mpsc::Receiver<Item>) {
-        let (queue, receiver) = mpsc::channel(limit);
+    pub fn new(limit: usize) -> Arc<Outlet> {
+        let queue = Queue::new(limit);
         let bytes = AtomicUsize::new(0);
         let full = AtomicBool::new(false);
         let connection = calls::note(|call| call.connection.clone());
         let charged = AtomicUsize::new(0);
         let wanted = AtomicUsize::new(0);
-        (Arc::new(Outlet { queue, bytes, full, connection, charged, wanted }), receiver)
+        Arc::new(Outlet { queue, bytes, full, connection, charged, wanted })
     }
 
-    /// Queues a response, waiting for capacity. Returns false if the client is gone.
-    pub async fn reply(&self, response: WatchResponse) -> bool {
-        self.queue.send(Item::Reply(Box::new(response))).await.is_ok()
+    /// Queues a response, and waits while the queue is above its limit. Only the task that reads
+    /// the stream's requests may call this and [`Outlet::closed`].
+    pub async fn reply(&self, response: WatchResponse) {
+        self.queue.push(Item::Reply(Box::new(response)));
+        poll_fn(|cx| self.queue.poll_within_limit(cx)).await;
     }
 
     /// Returns the bytes of the events that wait.
@@ -72,13 +78,19 @@ impl Outlet {
 
     /// Resolves when the client is gone.
     pub async fn closed(&self) {
-        self.queue.closed().await;
+        poll_fn(|cx| self.queue.poll_closed(cx)).await;
     }
 
-    /// Records that the sender has taken an item and that `left` items remain. Returns whether the
-    /// hub must be notified that the queue has capacity again.
-    pub fn taken(&self, item: &Item, left: usize) -> bool {
-        let size = match item {
+    /// Records that the client is gone, and returns the items that it has not taken.
+    pub fn close(&self) -> impl Iterator<Item = Item> {
+        self.queue.close().into_iter()
+    }
+
+    /// Takes the next item. Also returns whether the hub must be notified that the queue has
+    /// capacity again.
+    pub fn poll_take(&self, cx: &Context<'_>) -> Poll<(Item, bool)> {
+        let (item, left) = ready!(self.queue.poll_pop(cx));
+        let size = match &item {
             Item::Delivery(delivery) => {
                 let size = delivery.size();
                 self.refund(Outlet::charge_of(delivery, size));
@@ -87,9 +99,9 @@ impl Outlet {
             Item::Reply(_) | Item::Corrupt => 0,
         };
         let bytes = self.bytes.fetch_sub(size, Ordering::SeqCst) - size;
-        let half = self.queue.max_capacity() / 2;
+        let half = self.queue.limit / 2;
         let low = left == 0 || (left <= half && bytes <= STREAM_BYTES_MAX);
-        low && self.full.swap(false, Ordering::SeqCst)
+        Poll::Ready((item, low && self.full.swap(false, Ordering::SeqCst)))
     }
 
     /// Returns how much a delivery of `size` takes from the budget. Progress notifications take
@@ -155,24 +167,20 @@ impl Outlet {
             return Err(delivery);
         }
         self.bytes.fetch_add(size, Ordering::SeqCst);
-        match self.queue.try_send(Item::Delivery(delivery)) {
-            // Deliveries to a closed stream are discarded.
-            Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
-            Err(mpsc::error::TrySendError::Full(item)) => {
-                self.bytes.fetch_sub(size, Ordering::SeqCst);
-                self.refund(charge);
-                match item {
-                    Item::Delivery(delivery) => Err(delivery),
-                    Item::Reply(_) | Item::Corrupt => unreachable!("a delivery was offered"),
-                }
-            }
+        let Err(item) = self.queue.try_push(Item::Delivery(delivery)) else { return Ok(()) };
+
+        self.bytes.fetch_sub(size, Ordering::SeqCst);
+        self.refund(charge);
+        match item {
+            Item::Delivery(delivery) => Err(delivery),
+            Item::Reply(_) | Item::Corrupt => unreachable!("a delivery was offered"),
         }
     }
 
     /// Queues etcd's "corrupt cluster" error, which closes the stream. Returns false if the queue
     /// is full.
     pub(crate) fn fail(&self) -> bool {
-        !matches!(self.queue.try_send(Item::Corrupt), Err(mpsc::error::TrySendError::Full(_)))
+        self.queue.try_push(Item::Corrupt).is_ok()
     }
 
     /// Offers a delivery. If it is refused, this sets `full` and tries once more, because the

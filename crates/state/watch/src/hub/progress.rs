@@ -6,6 +6,7 @@ use super::WatchHub;
 use crate::{
     delivery::{Delivery, NO_WATCH_ID, Sink, StreamId},
     history::History,
+    watcher::Slot,
 };
 
 impl WatchHub {
@@ -22,12 +23,25 @@ impl WatchHub {
         if !self.catch_up_hub(history, sink) {
             return None;
         }
+        self.report_progress(stream, sink)
+    }
+
+    /// Returns whether every watcher is synced and has reached its start revision.
+    pub fn is_settled(&self) -> bool {
+        self.scheduler.len() == 0 && self.all_started <= self.revision
+    }
+
+    /// Works like [`WatchHub::progress`] for a hub that is known to have reached the store's
+    /// revision. It reads no history, and takes constant time if the hub is settled.
+    pub fn report_progress(&mut self, stream: StreamId, sink: &mut dyn Sink) -> Option<i64> {
         let revision = self.revision;
         let state = self.streams.get(&stream)?;
         if state.watchers.is_empty() || !state.dropped.is_empty() {
             return None;
         }
-        if !state.watchers.values().all(|slot| self.watcher(*slot).may_report(revision)) {
+        let may_report = |slot: &Slot| self.watcher(*slot).may_report(revision);
+        debug_assert!(!self.is_settled() || state.watchers.values().all(may_report));
+        if !self.is_settled() && !state.watchers.values().all(may_report) {
             // In etcd, a watcher stays synced while it waits for the disk.
             self.loads.owed_progress.extend(self.loads.delayed.get(&stream));
             return None;

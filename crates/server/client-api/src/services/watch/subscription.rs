@@ -11,9 +11,9 @@ use std::{
 
 use member_runtime::{
     handle::Handle,
-    watchers::{Item, Outlet, WatchCommand},
+    watchers::{Item, Outlet, StreamRequest, WatchCommand},
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use watch::{
     delivery::{StreamId, WatcherKey},
     request::Action,
@@ -26,7 +26,6 @@ static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
 /// The receiving side of a stream. Dropping it closes the stream and removes its watchers.
 pub(in crate::services) struct Subscription {
     pub(in crate::services) commands: Commands,
-    items: mpsc::Receiver<Item>,
 }
 
 /// The sending side of a stream.
@@ -41,16 +40,16 @@ impl Subscription {
     /// Opens a stream whose queue counts against the memory of the current call's connection.
     pub(in crate::services) fn open(member: &Handle) -> Subscription {
         let stream = StreamId(NEXT_STREAM.fetch_add(1, Ordering::Relaxed));
-        let (outlet, items) = Outlet::new(member.limits().watch_stream_max);
+        let outlet = Outlet::new(member.limits().watch_stream_max);
         let commands = Commands { member: member.clone(), stream, outlet: outlet.clone() };
         commands.send(WatchCommand::Open(stream, outlet));
-        Subscription { commands, items }
+        Subscription { commands }
     }
 
     /// Takes the next item, and notifies the hub if a full queue has capacity again.
-    pub(in crate::services) fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item>> {
-        let item = ready!(self.items.poll_recv(cx));
-        if item.as_ref().is_some_and(|item| self.commands.outlet.taken(item, self.items.len())) {
+    pub(in crate::services) fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Item> {
+        let (item, has_capacity) = ready!(self.commands.outlet.poll_take(cx));
+        if has_capacity {
             self.commands.send(WatchCommand::HasCapacity(self.commands.stream));
         }
         Poll::Ready(item)
@@ -61,8 +60,7 @@ impl Drop for Subscription {
     fn drop(&mut self) {
         // Events that will never be sent no longer count as pending.
         let taken = &self.commands.member.observers().metrics.events_taken;
-        self.items.close();
-        while let Ok(item) = self.items.try_recv() {
+        for item in self.commands.outlet.close() {
             if let Item::Delivery(delivery) = item {
                 taken.inc_by(delivery.count() as u64);
             }
@@ -83,23 +81,21 @@ impl Commands {
             Start::After(_) => -1,
             Start::At(_) => self.member.shared().store.compact_revision(),
         };
-        self.send(WatchCommand::Create(key, Box::new(spec), compacted));
+        self.member.ask_watch_hub(StreamRequest::Create(key, Box::new(spec), compacted));
     }
 
-    /// Performs an action. For a cancellation or a progress request, it waits for the watch thread.
+    /// Performs an action. For a cancellation or a progress request, it waits for the hub.
     pub(super) async fn execute(&self, action: Action) {
         let (done, wait) = oneshot::channel();
-        match action {
-            Action::Reply(response) => {
-                let _is_connected = self.outlet.reply(response).await;
-                return;
-            }
+        let request = match action {
+            Action::Reply(response) => return self.outlet.reply(response).await,
             Action::Create { watch_id, spec } => return self.create(watch_id, spec),
             Action::Cancel { watch_id } => {
-                self.send(WatchCommand::Cancel(WatcherKey { stream: self.stream, watch_id }, done));
+                StreamRequest::Cancel(WatcherKey { stream: self.stream, watch_id }, done)
             }
-            Action::Progress => self.send(WatchCommand::Progress(self.stream, done)),
-        }
+            Action::Progress => StreamRequest::Progress(self.stream, done),
+        };
+        self.member.ask_watch_hub(request);
         // This fails only if the watch thread has stopped.
         let _ = wait.await;
     }

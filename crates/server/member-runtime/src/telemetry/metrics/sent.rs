@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use prometheus::local::LocalHistogram;
+use prometheus::Histogram;
 
 use super::Metrics;
 
@@ -11,21 +11,14 @@ use super::Metrics;
 const BATCH_MAX: u32 = 64;
 
 /// The event responses of one stream that have not been added to the metrics yet.
+#[derive(Default)]
 pub struct SentEvents {
     began: Option<Instant>,
     responses: u32,
     events: u64,
-    per_response: LocalHistogram,
-    per_event: LocalHistogram,
 }
 
 impl SentEvents {
-    pub fn new(metrics: &Metrics) -> SentEvents {
-        let per_response = metrics.sends.events.local();
-        let per_event = metrics.sends.event.local();
-        SentEvents { began: None, responses: 0, events: 0, per_response, per_event }
-    }
-
     /// Adds a response that is about to be encoded.
     pub fn add(&mut self, events: usize, metrics: &Metrics) {
         if self.responses == BATCH_MAX {
@@ -41,15 +34,21 @@ impl SentEvents {
     pub fn publish(&mut self, metrics: &Metrics) {
         let Some(began) = self.began.take() else { return };
         let seconds = began.elapsed().as_secs_f64();
-        for _ in 0..self.responses {
-            self.per_response.observe(seconds / f64::from(self.responses));
-            self.per_event.observe(seconds / self.events.max(1) as f64);
-        }
-        self.per_response.flush();
-        self.per_event.flush();
+        observe(&metrics.sends.events, seconds / f64::from(self.responses), self.responses);
+        observe(&metrics.sends.event, seconds / self.events.max(1) as f64, self.responses);
         metrics.watch_events.inc_by(self.events);
         metrics.events_taken.inc_by(self.events);
         self.responses = 0;
         self.events = 0;
     }
+}
+
+/// Observes a value several times, with one update of the shared counters.
+fn observe(histogram: &Histogram, value: f64, times: u32) {
+    if times == 1 {
+        return histogram.observe(value);
+    }
+    let local = histogram.local();
+    (0..times).for_each(|_| local.observe(value));
+    local.flush();
 }

@@ -20,7 +20,9 @@ fn progress_is_reported_only_if_every_watcher_of_the_stream_is_synced() {
     assert_eq!(world.progress(0), Some(2));
     world.watch(0, 2, spec("b", "", Start::At(3)));
     assert_eq!(world.progress(0), None, "one starts in the future");
+    assert!(!world.hub.is_settled());
     world.put("x", "2");
+    assert!(world.hub.is_settled());
     assert_eq!(world.progress(0), Some(3));
     assert_eq!(world.read(0), "-1 progress 2\n1@2: a=1/2\n-1 progress 2\n-1 progress 3");
 }
