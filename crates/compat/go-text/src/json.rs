@@ -5,6 +5,8 @@ use std::fmt::{Display, Write as _};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
+use crate::quote::{is_plain, is_printable, push_escaped};
+
 /// A JSON object that is being written. Methods omit zero values, like `omitempty`, unless their
 /// name ends in `_always`.
 pub struct Object<'a> {
@@ -43,45 +45,53 @@ pub struct Escapes {
     pub html: bool,
     /// Escape U+FFFD, which replaces invalid UTF-8.
     pub replacement: bool,
+    /// Escape every character that is not printable.
+    pub unprintable: bool,
 }
 
 impl Escapes {
     /// Like `encoding/json`.
-    pub const JSON: Escapes = Escapes { short: true, html: true, replacement: false };
+    pub const JSON: Escapes = Escapes { short: true, html: true, ..Escapes::LOG };
     /// Like zap, etcd's logger.
-    pub const LOG: Escapes = Escapes { short: false, html: false, replacement: false };
+    pub const LOG: Escapes =
+        Escapes { short: false, html: false, replacement: false, unprintable: false };
     /// Like `encoding/json` before Go 1.22, which the v2 store imitates.
-    pub const V2_STORE: Escapes = Escapes { short: false, html: true, replacement: true };
+    pub const V2_STORE: Escapes = Escapes { html: true, replacement: true, ..Escapes::LOG };
+    /// Like `encoding/json`, and safe for a terminal.
+    pub const TERMINAL: Escapes = Escapes { unprintable: true, ..Escapes::JSON };
 }
 
 /// Appends a quoted string with the given escapes.
 pub fn string(out: &mut String, text: &str, escapes: Escapes) {
+    let is_plain = |byte| is_plain(byte) && !matches!(byte, b'<' | b'>' | b'&');
+    out.reserve(text.len() + 2);
     out.push('"');
-    // The length of the prefix of `text` that has been appended.
-    let mut written = 0;
-    for (at, c) in text.char_indices() {
-        let escape = match c {
-            '"' => "\\\"",
-            '\\' => "\\\\",
-            '\n' => "\\n",
-            '\r' => "\\r",
-            '\t' => "\\t",
-            '\u{8}' if escapes.short => "\\b",
-            '\u{c}' if escapes.short => "\\f",
-            '\0'..='\u{1f}' => "",
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' if escapes.html => "",
-            char::REPLACEMENT_CHARACTER if escapes.replacement => "",
-            _ => continue,
-        };
-        out.push_str(&text[written..at]);
-        written = at + c.len_utf8();
-        match escape {
-            "" => write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail"),
-            escape => out.push_str(escape),
-        }
+    push_escaped(out, text, is_plain, |out, c| push(out, c, escapes));
+    out.push('"');
+}
+
+fn push(out: &mut String, c: char, escapes: Escapes) {
+    match c {
+        '"' => out.push_str("\\\""),
+        '\\' => out.push_str("\\\\"),
+        '\n' => out.push_str("\\n"),
+        '\r' => out.push_str("\\r"),
+        '\t' => out.push_str("\\t"),
+        '\u{8}' if escapes.short => out.push_str("\\b"),
+        '\u{c}' if escapes.short => out.push_str("\\f"),
+        '\0'..='\u{1f}' => push_code(out, c),
+        '<' | '>' | '&' | '\u{2028}' | '\u{2029}' if escapes.html => push_code(out, c),
+        char::REPLACEMENT_CHARACTER if escapes.replacement => push_code(out, c),
+        c if escapes.unprintable && !is_printable(c) => push_code(out, c),
+        c => out.push(c),
     }
-    out.push_str(&text[written..]);
-    out.push('"');
+}
+
+/// Appends a character as `\uNNNN`, or as a surrogate pair.
+fn push_code(out: &mut String, c: char) {
+    for unit in c.encode_utf16(&mut [0; 2]) {
+        write!(out, "\\u{unit:04x}").expect("writing to a String cannot fail");
+    }
 }
 
 /// Appends a quoted string with the escapes of `encoding/json`.
@@ -118,8 +128,7 @@ impl Object<'_> {
     }
 
     pub fn number_always(&mut self, name: &str, value: impl Display) {
-        let value = value.to_string();
-        self.name(name).push_str(&value);
+        write!(self.name(name), "{value}").expect("writing to a String cannot fail");
     }
 
     pub fn flag(&mut self, name: &str, value: bool) {
@@ -156,13 +165,13 @@ impl Object<'_> {
         self.name(name).push_str("null");
     }
 
-    pub fn list<T>(&mut self, name: &str, items: &[T], each: impl Fn(&mut String, &T)) {
+    pub fn list<T>(&mut self, name: &str, items: &[T], each: impl FnMut(&mut String, &T)) {
         if !items.is_empty() {
             self.list_always(name, items, each);
         }
     }
 
-    pub fn list_always<T>(&mut self, name: &str, items: &[T], each: impl Fn(&mut String, &T)) {
+    pub fn list_always<T>(&mut self, name: &str, items: &[T], each: impl FnMut(&mut String, &T)) {
         array(self.name(name), items, each);
     }
 }
@@ -195,6 +204,7 @@ mod tests {
         for (escapes, expected) in [
             (Escapes::LOG, "\\u0001\\u0008\\u000c\u{7f}é<&>\u{2028}\u{fffd}z"),
             (Escapes::JSON, "\\u0001\\b\\f\u{7f}é\\u003c\\u0026\\u003e\\u2028\u{fffd}z"),
+            (Escapes::TERMINAL, "\\u0001\\b\\f\\u007fé\\u003c\\u0026\\u003e\\u2028\u{fffd}z"),
             (Escapes::V2_STORE, "\\u0001\\u0008\\u000c\u{7f}é\\u003c\\u0026\\u003e\\u2028\\ufffdz"),
         ] {
             let mut out = String::new();

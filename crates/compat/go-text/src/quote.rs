@@ -6,17 +6,50 @@ use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
 
 /// Quotes `bytes`. Invalid UTF-8 is written as `\xNN`.
 pub fn quote(bytes: impl AsRef<[u8]>) -> String {
-    let mut out = String::from("\"");
-    for chunk in bytes.as_ref().utf8_chunks() {
-        for c in chunk.valid().chars() {
-            push(&mut out, c);
-        }
+    quoted(bytes.as_ref())
+}
+
+/// Is not generic, so that it is not compiled with a caller that is optimized for size.
+fn quoted(bytes: &[u8]) -> String {
+    let mut out = String::with_capacity(bytes.len() + bytes.len() / 4 + 2);
+    out.push('"');
+    for chunk in bytes.utf8_chunks() {
+        push_escaped(&mut out, chunk.valid(), is_plain, push);
         for byte in chunk.invalid() {
-            write!(out, "\\x{byte:02x}").expect("writing to a String cannot fail");
+            out.extend(hex_escape(*byte).map(char::from));
         }
     }
     out.push('"');
     out
+}
+
+/// Returns whether a byte is printable ASCII other than a double quote or a backslash.
+pub fn is_plain(byte: u8) -> bool {
+    matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\')
+}
+
+/// Appends a text. Runs of plain bytes are copied, and `push` appends each other character. Only
+/// ASCII bytes may be plain.
+pub fn push_escaped(
+    out: &mut String,
+    mut text: &str,
+    is_plain: impl Fn(u8) -> bool,
+    push: impl Fn(&mut String, char),
+) {
+    while let Some(at) = text.bytes().position(|byte| !is_plain(byte)) {
+        let (plain, rest) = text.split_at(at);
+        let mut chars = rest.chars();
+        out.push_str(plain);
+        push(out, chars.next().expect("a character begins here"));
+        text = chars.as_str();
+    }
+    out.push_str(text);
+}
+
+/// Returns `\xNN`.
+pub fn hex_escape(byte: u8) -> [u8; 4] {
+    let digit = |value: u8| value + if value < 10 { b'0' } else { b'a' - 10 };
+    [b'\\', b'x', digit(byte >> 4), digit(byte & 0xf)]
 }
 
 /// Returns `bytes` as printable text: like [`quote`], but without the surrounding quotes and
@@ -64,9 +97,7 @@ fn push(out: &mut String, c: char) {
         '\t' => out.push_str("\\t"),
         '\x0b' => out.push_str("\\v"),
         c if is_printable(c) => out.push(c),
-        c if c < ' ' || c == '\x7f' => {
-            write!(out, "\\x{:02x}", u32::from(c)).expect("writing to a String cannot fail");
-        }
+        c if c.is_ascii() => out.extend(hex_escape(c as u8).map(char::from)),
         c if u32::from(c) < 0x10000 => {
             write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
         }
@@ -76,6 +107,7 @@ fn push(out: &mut String, c: char) {
 
 /// Returns whether a character is printable: a letter, mark, number, punctuation, symbol or the
 /// ASCII space. Control characters, including those that change the text direction, are not.
+#[inline]
 pub fn is_printable(c: char) -> bool {
     if c.is_ascii() {
         return (' '..='~').contains(&c);
@@ -173,6 +205,13 @@ mod tests {
             assert_eq!(unquote(quoted).unwrap(), bytes);
         }
         assert_eq!(quote_list(&["a", "b c"]), r#"["a" "b c"]"#);
+    }
+
+    #[test]
+    fn every_byte_has_its_hex_escape() {
+        for byte in 0..=u8::MAX {
+            assert_eq!(hex_escape(byte), format!("\\x{byte:02x}").as_bytes());
+        }
     }
 
     #[test]

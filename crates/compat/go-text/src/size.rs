@@ -12,10 +12,12 @@ pub fn bytes(size: u64) -> String {
         scale *= 1000;
         power += 1;
     }
-    let value = (size as f64 / scale as f64 * 10.0 + 0.5).floor() / 10.0;
-    match value < 10.0 {
-        true => format!("{value:.1} {}", UNITS[power]),
-        false => format!("{value:.0} {}", UNITS[power]),
+    let tenths = (size as f64 / scale as f64 * 10.0 + 0.5) as u32;
+    match tenths < 100 {
+        true => format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[power]),
+        false => {
+            format!("{} {}", (f64::from(tenths) / 10.0).round_ties_even() as u32, UNITS[power])
+        }
     }
 }
 
