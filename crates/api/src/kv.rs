@@ -9,6 +9,8 @@ use prost::{
     encoding::{DecodeContext, WireType, skip_field},
 };
 
+use crate::etcdserverpb::RangeResponse;
+
 /// One version of one key (`mvccpb.KeyValue`).
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct KeyValue {
@@ -112,9 +114,42 @@ impl Message for RawKeyValue {
     }
 }
 
+impl RangeResponse {
+    /// The field number of `kvs`.
+    pub const KVS: u32 = 2;
+
+    /// Decodes a response without copying its key-values. Each keeps all of `message` allocated.
+    pub fn decode_shared(mut message: Bytes) -> Result<RangeResponse, DecodeError> {
+        let mut response = RangeResponse::default();
+        while !message.is_empty() {
+            let (tag, wire_type) = prost::encoding::decode_key(&mut message)?;
+            let context = DecodeContext::default();
+            if tag == RangeResponse::KVS {
+                let kv = response.kvs.push_mut(RawKeyValue::default());
+                prost::encoding::bytes::merge(wire_type, &mut kv.0, &mut message, context)?;
+            } else {
+                response.merge_field(tag, wire_type, &mut message, context)?;
+            }
+        }
+        Ok(response)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shared_key_values_point_into_their_message() {
+        let kv = KeyValue { key: "k".into(), value: "v".into(), lease: 7, ..KeyValue::default() };
+        let kvs = vec![kv.to_raw(); 2];
+        let sent = RangeResponse { header: Some(Default::default()), kvs, more: true, count: 3 };
+        let message = Bytes::from(sent.encode_to_vec());
+        let got = RangeResponse::decode_shared(message.clone()).unwrap();
+        assert_eq!(got, sent);
+        assert!(got.kvs.iter().all(|kv| message.as_ptr_range().contains(&kv.0.as_ptr())));
+        RangeResponse::decode_shared(message.slice(..6)).unwrap_err();
+    }
 
     #[test]
     fn raw_survives_the_wire_inside_another_message() {

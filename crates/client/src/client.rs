@@ -59,6 +59,8 @@ struct Options {
     member: u64,
     /// See [`Client::with_v2_keys`].
     v2_keys: bool,
+    /// See [`Client::with_response_limit`].
+    response_bytes_max: Option<usize>,
     /// Overrides the token that the clones share.
     token: Option<MetadataValue<Ascii>>,
 }
@@ -168,6 +170,13 @@ impl Client {
         Client { shared: self.shared.clone(), options }
     }
 
+    /// Returns a clone that refuses a response of more than `bytes` before it reads it, so that the
+    /// caller can ask for less. The error [is too large](Error::is_too_large), and is not logged.
+    pub fn with_response_limit(&self, bytes: usize) -> Client {
+        let options = Options { response_bytes_max: Some(bytes), ..self.options.clone() };
+        Client { shared: self.shared.clone(), options }
+    }
+
     /// Returns a clone whose calls use this token, which is never refreshed. Proxies use it to act
     /// on behalf of their clients.
     pub fn with_token(&self, token: MetadataValue<Ascii>) -> Client {
@@ -191,10 +200,8 @@ impl Client {
         request: &api::etcdserverpb::RangeRequest,
     ) -> Result<Bytes, Error> {
         let path = api::method::Method::Range.path();
-        let request = request.encode_to_vec().into();
-        let codec = AnyCodec::without_decoding();
-        let response = self.start_unary(path, Policy::Repeatable, request, codec).await?;
-        Ok(*response.downcast().expect("the codec returns the bytes"))
+        self.unary_with(AnyCodec::without_decoding(), path, Policy::Repeatable, request.clone())
+            .await
     }
 
     /// Lets this client and its clones open another connection to an endpoint when the others have
@@ -277,8 +284,19 @@ impl Client {
         M: Message,
         R: Message + Default + Send + 'static,
     {
+        self.unary_with(AnyCodec::expecting::<R>(), path, policy, message).await
+    }
+
+    /// Like [`Client::unary`], with a codec that decodes an `R`.
+    pub(crate) async fn unary_with<R: 'static>(
+        &self,
+        codec: AnyCodec,
+        path: &'static str,
+        policy: Policy,
+        message: impl Message,
+    ) -> Result<R, Error> {
         let request = Bytes::from(message.encode_to_vec());
-        let response = self.start_unary(path, policy, request, AnyCodec::expecting::<R>()).await?;
+        let response = self.start_unary(path, policy, request, codec).await?;
         Ok(*response.downcast().expect("the codec decodes the expected type"))
     }
 
@@ -348,6 +366,9 @@ impl Client {
                     continue;
                 }
                 Err(error) if policy == Policy::Probe => return Err(error),
+                Err(error) if self.options.response_bytes_max.is_some() && error.is_too_large() => {
+                    return Err(error);
+                }
                 Err(error) => error,
             };
             match &error {
@@ -437,8 +458,11 @@ impl Client {
     }
 
     fn grpc(&self) -> Grpc<Channel> {
-        Grpc::new(self.shared.channel.clone())
-            .max_decoding_message_size(self.shared.config.max_recv_bytes)
+        Grpc::new(self.shared.channel.clone()).max_decoding_message_size(self.max_recv_bytes())
+    }
+
+    fn max_recv_bytes(&self) -> usize {
+        self.shared.config.max_recv_bytes.min(self.options.response_bytes_max.unwrap_or(usize::MAX))
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Error> {
@@ -504,8 +528,7 @@ impl Client {
             return Error::DeadlineExceeded { connecting: None };
         }
         if let Some(bytes) = oversized(status.message()) {
-            let max = self.shared.config.max_recv_bytes;
-            let text = http_stack::grpc::too_large(bytes, max);
+            let text = http_stack::grpc::too_large(bytes, self.max_recv_bytes());
             return Status::resource_exhausted(text).into();
         }
         status.into()

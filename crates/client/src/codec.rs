@@ -3,12 +3,17 @@
 
 use std::any::Any;
 
+use api::etcdserverpb::RangeResponse;
 use bytes::{Buf as _, BufMut, Bytes};
 use prost::{DecodeError, Message};
 use tonic::{
     Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
+
+/// The size from which a range is decoded without a copy. A small one is copied, because it would
+/// keep a read buffer of several times its size allocated.
+const SHARED_MIN_BYTES: usize = 64 << 10;
 
 /// A decoded response, of the type that was given to [`AnyCodec::expecting`].
 pub(crate) type AnyResponse = Box<dyn Any + Send + Sync>;
@@ -28,6 +33,16 @@ impl AnyCodec {
     pub(crate) fn without_decoding() -> AnyCodec {
         AnyCodec { decode: |buffer| Ok(Box::new(buffer.copy_to_bytes(buffer.remaining()))) }
     }
+
+    /// Expects a [`RangeResponse`].
+    pub(crate) const RANGE: AnyCodec = AnyCodec {
+        decode: |buffer| {
+            Ok(Box::new(match buffer.remaining() {
+                ..SHARED_MIN_BYTES => RangeResponse::decode(buffer)?,
+                length => RangeResponse::decode_shared(buffer.copy_to_bytes(length))?,
+            }))
+        },
+    };
 }
 
 impl Codec for AnyCodec {

@@ -73,6 +73,11 @@ impl Error {
         self.code() == Code::Unimplemented
     }
 
+    /// Whether the request or the response exceeded gRPC's size limit for a message.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Error::Status { message, .. } if http_stack::grpc::is_too_large(message))
+    }
+
     /// Returns the error of etcd that this is, if any.
     pub fn etcd(&self) -> Option<api::error::Error> {
         let Error::Status { message, .. } = self else { return None };

@@ -16,7 +16,7 @@ use api::{
     },
 };
 
-use crate::{client::Client, error::Error, retry::Policy};
+use crate::{client::Client, codec::AnyCodec, error::Error, retry::Policy};
 
 macro_rules! calls {
     ($($(#[$doc:meta])* $name:ident($request:ty) -> $response:ty, $policy:ident $path:literal;)*) => {
@@ -32,6 +32,15 @@ macro_rules! calls {
 }
 
 impl Client {
+    /// Reads keys. [`Kv::get`](crate::Kv::get) is the builder for this call.
+    ///
+    /// The keys and values of a large response share its memory, so copy those that outlive most
+    /// of the others.
+    pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        self.unary_with(AnyCodec::RANGE, "/etcdserverpb.KV/Range", Policy::Repeatable, request)
+            .await
+    }
+
     /// Opens one stream of renewals, which ends with its connection. A server may not confirm it
     /// before the first request. [`Client::keep_alive`] also schedules renewals and reconnects.
     pub async fn lease_keep_alive(
@@ -43,8 +52,6 @@ impl Client {
 }
 
 calls! {
-    /// Reads keys. [`Kv::get`](crate::Kv::get) is the builder for this call.
-    range(RangeRequest) -> RangeResponse, Repeatable "KV/Range";
     /// Sets a key. [`Kv::put`](crate::Kv::put) is the builder for this call.
     put(PutRequest) -> PutResponse, Once "KV/Put";
     /// Deletes keys. [`Kv::delete`](crate::Kv::delete) is the builder for this call.

@@ -256,6 +256,19 @@ async fn messages_have_limits() {
 }
 
 #[tokio::test]
+async fn a_response_limit_applies_only_to_its_clone() {
+    let kv = api::kv::KeyValue { value: vec![7; 100_000].into(), ..Default::default() };
+    let large = RangeResponse { kvs: vec![kv.to_raw(); 2], count: 2, ..RangeResponse::default() };
+    let sent = large.clone();
+    let server = Fake::start(move |_| reply(&sent)).await;
+    let client = client(&[&server]).await;
+    let error = client.with_response_limit(100_000).range(kv::get("a")).await.unwrap_err();
+    assert!(error.is_too_large(), "{error}");
+    assert_eq!(client.range(kv::get("a")).await.unwrap(), large);
+    assert_eq!(server.received("KV/Range").len(), 2);
+}
+
+#[tokio::test]
 async fn a_refused_stream_was_not_processed_and_goes_out_again() {
     let server = Fake::start(|received| match received.before {
         0 => vec![Step::Refuse],
