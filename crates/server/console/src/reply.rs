@@ -4,7 +4,7 @@ use api::error::Error as Etcd;
 use client::Code;
 use http::{Response, StatusCode};
 use http_stack::reply::reply;
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 use member_runtime::common::RpcError;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value, json};

@@ -1,11 +1,10 @@
-//! Inspects a cluster's health, load and keys, for both `etcdctl` and the web console. It also has
-//! the remedies for errors, which they share with the server and with the manual.
+//! Inspects a cluster's health and load, for both `etcdctl` and the web console. It also has the
+//! remedies for errors, which they share with the server and with the manual.
 
 #![forbid(unsafe_code)]
 
 pub mod doctor;
 pub mod hints;
-pub mod key_view;
 pub mod manual;
 pub mod obstacle;
 pub mod peer_error;

@@ -15,7 +15,6 @@ mod commands;
 mod confirm;
 mod global;
 mod hint;
-mod printer;
 mod process;
 mod progress;
 mod session;

@@ -18,16 +18,14 @@ use go_flags::{
     flag::Flags,
     format::Format,
 };
+use printer::{Display, Output};
 use tokio::runtime::{Builder, Runtime};
 use tracing::{
     Level,
     subscriber::{DefaultGuard, NoSubscriber, set_default},
 };
 
-use crate::{
-    global::{self, Spec},
-    printer::{Display, Output},
-};
+use crate::global::{self, Spec};
 use watchdog::Watchdog;
 
 pub(crate) struct Session {

@@ -5,7 +5,7 @@ use api::etcdserverpb::{
 };
 use client::{Client, Error};
 use futures_util::future::try_join_all;
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 use serde_json::{Value, json};
 
 use super::{Call, watchers::range};

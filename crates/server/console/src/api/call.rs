@@ -7,7 +7,7 @@ use api::{
     etcdserverpb::{RangeRequest, RangeResponse},
 };
 use client::Client;
-use inspect::key_view::keyspace::Read;
+use key_view::keyspace::Read;
 use member_runtime::common::RpcError;
 use tokio::time::timeout;
 
@@ -46,7 +46,7 @@ impl Call<'_> {
         let client: &str = &client.name;
         let address = connection.ends.remote.map(|it| it.to_string()).unwrap_or_default();
         self.state.handle.observers().audit.record(client, "Console/Reveal", key, revision)?;
-        let key = inspect::key_view::decode::text::key(key);
+        let key = key_view::decode::text::key(key);
         tracing::info!(client, "remote-addr" = address, %key, revision, "revealed a secret in the web console");
         Ok(())
     }

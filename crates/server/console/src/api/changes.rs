@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use api::{etcdserverpb::WatchCreateRequest, mvccpb::event::EventType};
 use client::Error;
-use inspect::key_view::keyspace::range_of;
+use key_view::keyspace::range_of;
 use serde_json::json;
 use tokio::time::timeout;
 

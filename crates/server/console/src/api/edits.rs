@@ -4,7 +4,7 @@ use api::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use bytes::Bytes;
 use client::kv;
 use http::StatusCode;
-use inspect::key_view::decode::Show;
+use key_view::decode::Show;
 use serde::Deserialize;
 use serde_json::json;
 

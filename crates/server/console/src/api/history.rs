@@ -1,7 +1,7 @@
 //! The versions of a key, and the clients that wrote them.
 
 use api::{error::Error as Etcd, etcdserverpb::RangeRequest};
-use inspect::key_view::keyspace::Read;
+use key_view::keyspace::Read;
 use serde_json::{Value, json};
 
 use super::{

@@ -1,7 +1,7 @@
 //! The value of a key, and the difference between two of its revisions.
 
 use api::{error::Error as Etcd, kv::KeyValue};
-use inspect::key_view::{decode::Show, keyspace::get};
+use key_view::{decode::Show, keyspace::get};
 use serde_json::json;
 
 use super::{

@@ -7,7 +7,7 @@ use api::{
     range::KeyRange,
 };
 use bytes::Bytes;
-use inspect::key_view::keyspace::{Read, decoded, range_of};
+use key_view::keyspace::{Read, decoded, range_of};
 use member_runtime::common::RpcError;
 use serde_json::json;
 

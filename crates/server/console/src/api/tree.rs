@@ -1,6 +1,6 @@
 //! One page of the children of a prefix.
 
-use inspect::key_view::{
+use key_view::{
     children::{Child, Children, SEPARATOR},
     decode::text,
     keyspace::count,

@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use inspect::key_view::{
+use key_view::{
     decode::{
         Form, Show, Style, decode,
         node::Node,
@@ -177,7 +177,7 @@ fn compare_as(key: &[u8], values: [Option<&[u8]>; 2], show: Show, as_source: boo
             break;
         }
 
-        let text = excerpt(&line.text, column);
+        let text = excerpt(line.text, column);
         is_truncated |= line.text.len() > LINE_BYTES_MAX;
         bytes += text.len();
         let change = match line.tag {

@@ -5,7 +5,7 @@ pub(crate) mod history;
 pub(crate) mod shell;
 pub(crate) mod tree;
 
-use std::io::{BufWriter, Write, stdout};
+use std::io::Write;
 
 use go_flags::{
     Invocation,
@@ -13,7 +13,7 @@ use go_flags::{
     flag::Flags,
     format::Format,
 };
-use inspect::key_view::{children::top, decode::paint::Screen, keyspace::Keyspace};
+use key_view::{children::top, decode::paint::Screen, keyspace::Keyspace};
 
 use crate::session::Session;
 use history::{diff, log};
@@ -34,7 +34,7 @@ fn run(invocation: &Invocation) -> Outcome {
     if name == "shell" {
         return shell::run(invocation, &session, view, path);
     }
-    let mut out = BufWriter::new(stdout().lock());
+    let mut out = printer::buffered_stdout();
     let outcome = session.run(read(name, &view, &session.flags, path, &mut out));
     out.flush()?;
     outcome

@@ -7,7 +7,8 @@ use go_flags::{
 };
 
 use super::arguments::none;
-use crate::{printer::Output, session::Session};
+use crate::session::Session;
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::parent(
     "alarm <subcommand>",

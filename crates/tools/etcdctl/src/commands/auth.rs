@@ -11,10 +11,8 @@ use client::{client::Client, error::Error};
 use go_flags::{Command, Group, Invocation, exit::Outcome};
 
 use super::arguments::none;
-use crate::{
-    printer::Output,
-    session::{Session, print_line},
-};
+use crate::session::{Session, print_line};
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::parent(
     "auth <enable or disable>",

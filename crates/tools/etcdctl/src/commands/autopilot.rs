@@ -14,10 +14,8 @@ use super::{
     arguments::none,
     replication::{ask_leader, failure},
 };
-use crate::{
-    printer::{Record, Records, Value},
-    session::Session,
-};
+use crate::session::Session;
+use printer::{Record, Records, Value};
 
 pub(crate) static COMMAND: Command = Command::parent(
     "autopilot <subcommand>",

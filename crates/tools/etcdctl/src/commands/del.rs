@@ -11,7 +11,8 @@ use go_flags::{
 use go_text::quote::quote;
 
 use super::get::{range, refuse_both};
-use crate::{printer::Output, session::Session};
+use crate::session::Session;
+use printer::Output;
 
 /// The time that the user has to cancel the deletion of a range.
 const PAUSE: Duration = Duration::from_secs(2);

@@ -17,11 +17,8 @@ use inspect::doctor::{Access, Commands, Finding, Visit, Visits, recent_events};
 use serde_json::{Value as Json, json};
 
 use super::{arguments::none, top::terminal_size};
-use crate::{
-    global,
-    printer::{Record, Records, Value},
-    session::Session,
-};
+use crate::{global, session::Session};
+use printer::{Record, Records, Value};
 
 /// The flags that etcdctl needs to connect, apart from the endpoints and credentials.
 const CONNECTION_FLAGS: [&str; 6] =

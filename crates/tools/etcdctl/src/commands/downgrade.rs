@@ -14,7 +14,8 @@ use go_flags::{
 };
 
 use super::finalize_migration::announce_changes;
-use crate::{printer::Output, session::Session};
+use crate::session::Session;
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::parent(
     "downgrade <TARGET_VERSION>",

@@ -12,9 +12,10 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use printer::Output;
 use tokio::sync::mpsc;
 
-use crate::{printer::Output, process::Interrupt, session::Session};
+use crate::{process::Interrupt, session::Session};
 
 pub(crate) static COMMAND: Command = Command::new(
     "elect <election-name> [proposal]",

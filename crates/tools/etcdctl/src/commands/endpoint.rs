@@ -18,10 +18,8 @@ use tokio::task::JoinHandle;
 use tracing::{instrument::WithSubscriber, subscriber::NoSubscriber};
 
 use super::{alarm, replication};
-use crate::{
-    printer::{Health, Output, Reply},
-    session::{Session, watchdog::Watchdog},
-};
+use crate::session::{Session, watchdog::Watchdog};
+use printer::{Health, Output, Reply};
 
 pub(crate) static COMMAND: Command = Command::parent(
     "endpoint <subcommand>",

@@ -17,7 +17,7 @@ use go_flags::{
     format::Format,
 };
 use go_text::quote::quote;
-use inspect::key_view::{
+use key_view::{
     decode::{
         Show,
         paint::Screen,
@@ -25,10 +25,10 @@ use inspect::key_view::{
     },
     keyspace::decoded,
 };
+use printer::{Display, Output};
 
 use crate::{
     browser::history::revision,
-    printer::{Display, Output},
     session::{Session, print_line},
 };
 
@@ -326,7 +326,7 @@ fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
 }
 
 fn print_decoded(decoder: &mut Printer, response: &RangeResponse, note: &str) -> Outcome {
-    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let mut out = printer::buffered_stdout();
     for kv in decoded(response)? {
         decoder.print(&kv, note, &mut out)?;
     }

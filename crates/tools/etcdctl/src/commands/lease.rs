@@ -13,10 +13,8 @@ use go_flags::{
 use go_text::number;
 
 use super::arguments::{self, only};
-use crate::{
-    printer::Output,
-    session::{Session, print_line},
-};
+use crate::session::{Session, print_line};
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::parent(
     "lease <subcommand>",

@@ -10,10 +10,10 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use logging::{Notice, Severity};
+use printer::Output;
 
 use crate::{
     hint,
-    printer::Output,
     process::{self, Interrupt, os},
     session::Session,
 };

@@ -21,7 +21,7 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
 };
-use inspect::key_view::keyspace::range_of;
+use key_view::keyspace::range_of;
 
 use crate::{
     global::{self, Secure, Spec},

@@ -17,10 +17,8 @@ use super::{
     get::{CONSISTENCY, serializable},
     replication,
 };
-use crate::{
-    printer::Output,
-    session::{Session, print_line},
-};
+use crate::session::{Session, print_line};
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::parent(
     "member <subcommand>",

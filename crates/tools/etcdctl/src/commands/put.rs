@@ -10,7 +10,8 @@ use go_flags::{
 };
 
 use super::arguments;
-use crate::{printer::Output, session::Session};
+use crate::session::Session;
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::new(
     "put [options] <key> <value> (<value> can also be given from stdin)",

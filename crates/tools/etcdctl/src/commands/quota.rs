@@ -9,10 +9,8 @@ use go_text::size::{self, bytes};
 use inspect::top::{Gatherer, Order, QuotaRow};
 
 use super::{arguments::none, replication::failure};
-use crate::{
-    printer::{Record, Records, Value},
-    session::Session,
-};
+use crate::session::Session;
+use printer::{Record, Records, Value};
 
 pub(crate) static COMMAND: Command = Command::parent(
     "quota <subcommand>",

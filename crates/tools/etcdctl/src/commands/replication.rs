@@ -9,11 +9,9 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use printer::{Record, Records, Status, Value};
 
-use crate::{
-    printer::{Record, Records, Status, Value},
-    session::Session,
-};
+use crate::session::Session;
 
 pub(super) const FLAG: Flag = Flag::new(
     "replication",

@@ -16,7 +16,8 @@ use go_flags::{
 };
 
 use super::arguments::{none, only};
-use crate::{hint, printer::Output, session::Session};
+use crate::{hint, session::Session};
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::parent(
     "role <subcommand>",

@@ -14,7 +14,8 @@ use go_flags::{
 };
 
 use super::arguments::none;
-use crate::{printer::Output, session::Session};
+use crate::session::Session;
+use printer::Output;
 
 pub(crate) static COMMAND: Command =
     Command::new("txn [options]", "Runs several requests as one transaction", run)

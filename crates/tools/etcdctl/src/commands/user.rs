@@ -16,10 +16,8 @@ use go_flags::{
 };
 
 use super::arguments::{none, only};
-use crate::{
-    printer::Output,
-    session::{Session, print_line},
-};
+use crate::session::{Session, print_line};
+use printer::Output;
 
 pub(crate) static COMMAND: Command = Command::parent(
     "user <subcommand>",

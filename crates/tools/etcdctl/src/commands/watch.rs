@@ -18,11 +18,11 @@ use go_text::{
     quote::{quote, quote_list},
     words,
 };
-use inspect::key_view::keyspace::range_of;
+use key_view::keyspace::range_of;
+use printer::{Display, Output};
 use tokio::sync::mpsc;
 
 use crate::{
-    printer::{Display, Output},
     process::{self, os},
     session::{Session, print_line},
 };

@@ -14,7 +14,7 @@ use go_text::{
     quote::quote,
 };
 use http::Method;
-use inspect::key_view::decode::text::base64;
+use key_view::decode::text::base64;
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
 

@@ -1,34 +1,33 @@
 //! `diff`: shows the changes under a prefix between two revisions.
 //!
 //! The keys of both revisions are read in order, without values. Values are read only for the keys
-//! that changed.
+//! that changed, and for short gaps between them.
 
-use std::{collections::VecDeque, io::Write};
+use std::io::Write;
 
-use api::kv::KeyValue;
 use go_flags::{
     Command, Group,
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
 };
-use inspect::key_view::{
+use key_view::{
+    changes::{Change, Changes},
     decode::{
         Show, json,
         node::Node,
         print::{MANAGED_FIELDS, REVEAL},
         value_node,
     },
-    keyspace::{Content, Pages, Read, get},
+    keyspace::Read,
+    lines,
+    values::Values,
 };
 
-use super::{lines, revision};
+use super::revision;
 use crate::browser::{
     self,
     tree::{OutputStyle, ls::name_node},
 };
-
-/// The number of keys in one request.
-const PAGE: i64 = 1000;
 
 pub(crate) static COMMAND: Command = Command::new(
     "diff [options] [prefix]",
@@ -72,32 +71,6 @@ pub(crate) fn revisions_to_compare(flags: &Flags, past: i64) -> Result<(i64, i64
     }
 }
 
-/// A cursor over the keys at one revision.
-struct Side<'a, R> {
-    pages: Pages<'a, R>,
-    read: VecDeque<KeyValue>,
-}
-
-impl<'a, R: Read> Side<'a, R> {
-    fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Side<'a, R> {
-        Side { pages: Pages::new(reader, prefix, revision), read: VecDeque::new() }
-    }
-
-    async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
-        if self.read.is_empty() {
-            self.read = self.pages.next(PAGE, Content::Keys).await?.into();
-        }
-        Ok(self.read.front())
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
-    Added,
-    Removed,
-    Changed,
-}
-
 /// Prints the keys that differ between the revisions `from` and `to`.
 pub(crate) async fn diff<R: Read>(
     reader: &R,
@@ -107,62 +80,38 @@ pub(crate) async fn diff<R: Read>(
     flags: &Flags,
     out: &mut dyn Write,
 ) -> Outcome {
-    let mut before = Side::new(reader, prefix, from);
-    let mut after = Side::new(reader, prefix, to);
+    let show = Show::from_flags(flags);
+    let is_brief = flags.bool("brief");
+    // Text output shows values only for changed keys. JSON also has those of added and removed
+    // keys.
+    let is_shown = |change| !is_brief && (style.json || change == Change::Changed);
+
+    let mut changes = Changes::new(reader, prefix, (from, to));
+    let mut run = changes.next_run().await?;
+    let (from, to) = changes.revisions();
+    let mut sides =
+        [(Values::new(reader, from), Change::Added), (Values::new(reader, to), Change::Removed)];
     let mut counts = [0_u64; 3];
-    loop {
-        let one = before.peek().await?.cloned();
-        let other = after.peek().await?.cloned();
-        let change = match (&one, &other) {
-            (None, None) => break,
-            (Some(one), Some(other)) if one.key == other.key => Change::Changed,
-            (Some(one), Some(other)) if one.key < other.key => Change::Removed,
-            (Some(_), None) => Change::Removed,
-            (_, Some(_)) => Change::Added,
-        };
-        if change != Change::Added {
-            before.read.pop_front();
+    while !run.is_empty() {
+        let last = run.iter().rfind(|(change, _)| is_shown(*change)).map(|(_, key)| key);
+        for (change, key) in &run {
+            let mut values = [None, None];
+            for (value, (side, missing)) in values.iter_mut().zip(&mut sides) {
+                if let Some(last) = last.filter(|_| is_shown(*change) && change != missing) {
+                    *value = side.get(key, last).await?.map(|kv| kv.value);
+                }
+            }
+            write(style, *change, key, (values[0].as_deref(), values[1].as_deref()), show, out)?;
+            counts[*change as usize] += 1;
         }
-        if change != Change::Removed {
-            after.read.pop_front();
-        }
-        let same = change == Change::Changed
-            && one.as_ref().map(|kv| kv.mod_revision) == other.as_ref().map(|kv| kv.mod_revision);
-        if same {
-            continue;
-        }
-        counts[change as usize] += 1;
-        let kv = if change == Change::Removed { one } else { other };
-        let key = kv.map(|kv| kv.key).unwrap_or_default();
-        let revisions = (before.pages.revision(), after.pages.revision());
-        show(reader, style, change, &key, revisions, flags, out).await?;
+        run = changes.next_run().await?;
     }
+
     if !style.json {
         let [added, removed, changed] = counts;
         writeln!(out, "{added} added, {removed} removed, {changed} changed")?;
     }
     Ok(())
-}
-
-async fn show(
-    reader: &impl Read,
-    style: OutputStyle,
-    change: Change,
-    key: &[u8],
-    (from, to): (i64, i64),
-    flags: &Flags,
-    out: &mut dyn Write,
-) -> Outcome {
-    let value = async |revision, wanted: bool| match wanted && !flags.bool("brief") {
-        true => get(reader, key, revision).await.map(|kv| kv.map(|kv| kv.value)),
-        false => Ok(None),
-    };
-    // Text output shows values only for changed keys. JSON also has those of added and removed
-    // keys.
-    let is_shown = |without| change != without && (style.json || change == Change::Changed);
-    let before = value(from, is_shown(Change::Added)).await?;
-    let after = value(to, is_shown(Change::Removed)).await?;
-    write(style, change, key, (before.as_deref(), after.as_deref()), Show::from_flags(flags), out)
 }
 
 /// Prints the difference between two values of a key. `None` means that the key does not exist.

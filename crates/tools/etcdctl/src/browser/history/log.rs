@@ -13,7 +13,7 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
 };
 use go_text::size;
-use inspect::key_view::{
+use key_view::{
     decode::{
         Show, json,
         node::Node,
@@ -22,9 +22,9 @@ use inspect::key_view::{
     },
     diff::ChangeTag,
     keyspace::{Keyspace, Read, decoded, get},
+    lines,
 };
 
-use super::lines;
 use crate::browser::{
     self,
     tree::{View, ls::REV},

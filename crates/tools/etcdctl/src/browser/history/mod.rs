@@ -1,7 +1,6 @@
 //! Commands that read earlier revisions: `history` and `diff`.
 
 pub(crate) mod diff;
-pub(crate) mod lines;
 pub(crate) mod log;
 
 use go_flags::exit::Failure;

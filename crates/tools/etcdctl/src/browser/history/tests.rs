@@ -1,5 +1,7 @@
 //! Tests of the output of `diff`.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use api::{
     etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader},
     kv::KeyValue,
@@ -7,42 +9,66 @@ use api::{
 };
 use client::error::Error;
 use go_flags::flag::Flags;
-use inspect::key_view::{
+use key_view::{
     decode::{
         Show,
         paint::{Paint, Screen},
     },
     keyspace::Read,
-};
-
-use super::{
-    diff::{COMMAND, diff, revisions_to_compare},
     lines,
 };
+
+use super::diff::{COMMAND, diff, revisions_to_compare};
 use crate::browser::tree::OutputStyle;
 
 /// A key space that is defined by a list of puts and deletions. The first has revision 2.
-struct Log(Vec<(&'static str, Option<&'static str>)>);
+struct Log<'a> {
+    writes: Vec<(&'a str, Option<&'a str>)>,
+    requests: AtomicUsize,
+    /// The number of values that were returned.
+    values: AtomicUsize,
+}
 
-impl Read for Log {
+impl<'a> Log<'a> {
+    fn new(writes: Vec<(&'a str, Option<&'a str>)>) -> Log<'a> {
+        Log { writes, requests: AtomicUsize::new(0), values: AtomicUsize::new(0) }
+    }
+
+    fn diff(&self, words: &str, prefix: &str, json: bool) -> String {
+        let flags = flags(words);
+        let revisions = revisions_to_compare(&flags, 0).unwrap();
+        let style = OutputStyle { screen: Screen::PIPE, json };
+        let mut out = Vec::new();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        runtime
+            .block_on(diff(self, style, prefix.as_bytes(), revisions, &flags, &mut out))
+            .unwrap();
+        String::from_utf8(out).unwrap()
+    }
+}
+
+impl Read for Log<'_> {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
-        let now = i64::try_from(self.0.len()).unwrap() + 1;
+        let now = i64::try_from(self.writes.len()).unwrap() + 1;
         let at = if request.revision == 0 { now } else { request.revision };
         let range = KeyRange::new(request.key, request.range_end);
         let mut keys = std::collections::BTreeMap::new();
-        for (revision, (key, value)) in (2..=at).zip(&self.0) {
+        for (revision, (key, value)) in (2..=at).zip(&self.writes) {
             match value {
                 Some(value) => keys.insert(*key, (revision, *value)),
                 None => keys.remove(key),
             };
         }
-        let kvs = keys.iter().filter(|(key, _)| range.contains(key.as_bytes()));
-        let kvs = kvs.map(|(key, (revision, value))| {
+        let all = Vec::from_iter(keys.iter().filter(|(key, _)| range.contains(key.as_bytes())));
+        let page = &all[..all.len().min(usize::try_from(request.limit).unwrap())];
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        self.values.fetch_add(if request.keys_only { 0 } else { page.len() }, Ordering::Relaxed);
+        let kvs = page.iter().map(|(key, (revision, value))| {
             let value = if request.keys_only { "" } else { value };
             KeyValue {
-                key: key.as_bytes().into(),
+                key: key.to_string().into(),
                 mod_revision: *revision,
-                value: value.as_bytes().into(),
+                value: value.to_owned().into(),
                 ..KeyValue::default()
             }
             .to_raw()
@@ -50,6 +76,7 @@ impl Read for Log {
         Ok(RangeResponse {
             header: Some(ResponseHeader { revision: now, ..ResponseHeader::default() }),
             kvs: kvs.collect(),
+            more: page.len() < all.len(),
             ..RangeResponse::default()
         })
     }
@@ -62,7 +89,7 @@ fn flags(words: &str) -> Flags {
 
 #[track_caller]
 fn check(words: &str, prefix: &str, json: bool, expected: &str) {
-    let log = Log(vec![
+    let log = Log::new(vec![
         ("/a/1", Some("one")),
         ("/a/2", Some("x: 1\ny: 2\n")),
         ("/a/3", Some("three")),
@@ -73,17 +100,39 @@ fn check(words: &str, prefix: &str, json: bool, expected: &str) {
         ("/a/3", Some("three")),
         ("/b", Some("c")),
     ]);
-    let flags = flags(words);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let mut out = Vec::new();
-    let revisions_to_compare = revisions_to_compare(&flags, 0).unwrap();
-    runtime
-        .block_on(async {
-            let style = OutputStyle { screen: Screen::PIPE, json };
-            diff(&log, style, prefix.as_bytes(), revisions_to_compare, &flags, &mut out).await
-        })
-        .unwrap();
-    assert_eq!(String::from_utf8(out).unwrap(), expected);
+    assert_eq!(log.diff(words, prefix, json), expected);
+}
+
+#[test]
+fn values_are_read_in_pages_and_only_near_changes() {
+    let keys = Vec::from_iter((0..2500).map(|at| format!("/{at:04}")));
+    for (step, requests_max, values) in
+        [(1, 40, 5000..=5000), (10, 40, 500..=5000), (500, 16, 10..=10)]
+    {
+        let changed = keys.iter().step_by(step);
+        let old = keys.iter().map(|key| (&key[..], Some("old")));
+        let log =
+            Log::new(old.chain(changed.clone().map(|key| (&key[..], Some(&key[..])))).collect());
+        let lines = String::from_iter(changed.map(|key| format!("~ {key}\n  - old\n  + {key}\n")));
+        let expected = format!("{lines}0 added, 0 removed, {} changed\n", keys.len() / step);
+        assert_eq!(log.diff("--rev 2501", "/", false), expected);
+        assert!(log.requests.load(Ordering::Relaxed) <= requests_max, "{:?}", log.requests);
+        assert!(values.contains(&log.values.load(Ordering::Relaxed)), "{:?}", log.values);
+    }
+}
+
+#[test]
+fn the_pages_of_two_revisions_may_end_at_different_keys() {
+    let keys = Vec::from_iter((0..3000).map(|at| format!("/{at:04}")));
+    let old = keys[..2000].iter().map(|key| (&key[..], Some("old")));
+    let removed = keys[..1500].iter().map(|key| (&key[..], None));
+    let added = keys[2000..].iter().map(|key| (&key[..], Some("new")));
+    let log = Log::new(old.chain(removed).chain(added).collect());
+    assert!(log.diff("--rev 2001", "/", false).ends_with("1000 added, 1500 removed, 0 changed\n"));
+    assert_eq!(log.values.load(Ordering::Relaxed), 0);
+    let json = log.diff("--rev 2001", "/", true);
+    assert_eq!(json.matches("\"before\":\"old\"").count(), 1500);
+    assert_eq!(json.matches("\"after\":\"new\"").count(), 1000);
 }
 
 #[test]

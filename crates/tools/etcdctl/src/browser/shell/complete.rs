@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use go_flags::Command;
-use inspect::key_view::{
+use key_view::{
     children::{Child, Children},
     decode::text,
     keyspace::Keyspace,

@@ -7,7 +7,7 @@ use std::{process::ExitCode, rc::Rc, time::Duration};
 
 use client::client::Client;
 use go_flags::{exit::Failure, format::Format};
-use inspect::key_view::{decode::paint::Screen, keyspace::Keyspace};
+use key_view::{decode::paint::Screen, keyspace::Keyspace};
 use tokio::runtime::Runtime;
 
 use super::{
@@ -22,9 +22,9 @@ use crate::{
     browser::tree::{OutputStyle, View},
     commands::ROOT,
     global::{FLAGS, Spec, variable},
-    printer::Display,
     session::kubeadm,
 };
+use printer::Display;
 
 /// How long to wait for a member before the first prompt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -30,7 +30,7 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use go_text::{encoding::as_utf8, quote::quote};
-use inspect::key_view::children::{prefix_of, top};
+use key_view::children::{prefix_of, top};
 use tokio::runtime::Runtime;
 
 use crate::{

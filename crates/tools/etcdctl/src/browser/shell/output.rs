@@ -6,7 +6,7 @@ use std::{
 };
 
 use go_flags::exit::{Failure, Outcome};
-use inspect::key_view::decode::paint::Screen;
+use key_view::decode::paint::Screen;
 
 pub(super) enum Output {
     Stdout(BufWriter<Stdout>),

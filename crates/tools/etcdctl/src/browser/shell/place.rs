@@ -7,10 +7,11 @@
 use std::rc::Rc;
 
 use go_flags::exit::{Failure, Outcome};
-use inspect::key_view::{children::SEPARATOR, decode::text};
+use key_view::{children::SEPARATOR, decode::text};
 
 use super::etcdctl::Etcdctl;
-use crate::{browser::tree::View, printer::Display};
+use crate::browser::tree::View;
+use printer::Display;
 
 #[derive(Clone)]
 pub(super) struct Place {

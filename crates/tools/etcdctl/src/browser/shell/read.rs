@@ -7,7 +7,7 @@ use go_flags::{
     Invocation,
     exit::{Failure, Outcome},
 };
-use inspect::key_view::{
+use key_view::{
     children::prefix_of,
     decode::{
         Show, Style, decode,
@@ -16,19 +16,18 @@ use inspect::key_view::{
         text,
     },
     keyspace::{Content, Pages, Read, count, decoded, get as get_key},
+    lines,
 };
 
 use super::place::Place;
 use crate::{
     browser::tree::{ls::keys_text, nothing_at},
     commands::get,
-    printer::Output,
 };
+use printer::Output;
 
 /// The number of keys in one request without values.
 const KEYS_PAGE: i64 = 10_000;
-/// The number of keys in one request with values.
-const VALUES_PAGE: i64 = 64;
 
 pub(super) async fn cat(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {
     let Invocation { flags, args, .. } = invocation;
@@ -115,19 +114,19 @@ pub(super) async fn grep(place: &Place, invocation: &Invocation, out: &mut dyn W
     let Invocation { flags, args, .. } = invocation;
     let (wanted, prefix) = pattern(place, args, "grep")?;
     let fold = flags.bool("ignore-case");
-    let folded = |text: &str| if fold { text.to_lowercase() } else { text.to_owned() };
-    let wanted = folded(&String::from_utf8_lossy(wanted));
+    let wanted = String::from_utf8_lossy(wanted);
+    let wanted = if fold { wanted.to_lowercase() } else { wanted.into_owned() };
     let show = Show::from_flags(flags);
     let screen = place.view.style.screen;
     let mut pages = Pages::new(&place.view.keys, &prefix, 0);
     loop {
-        let page = pages.next(VALUES_PAGE, Content::Values).await?;
+        let page = pages.next_values().await?;
         if page.is_empty() {
             return Ok(());
         }
         for kv in &page {
             let text = decode(&kv.value, show).render(Style::Yaml, Paint::OFF);
-            for line in text.lines().filter(|line| folded(line).contains(&wanted)) {
+            for line in lines::containing(&text, &wanted, fold) {
                 match screen.terminal {
                     true => write!(out, "{}", screen.paint.name(&text::key(&kv.key)))?,
                     false => out.write_all(&kv.key)?,

@@ -10,7 +10,7 @@ use go_flags::{
     usage::flag_usages,
 };
 use go_text::quote::quote;
-use inspect::key_view::{
+use key_view::{
     children::{prefix_of, top},
     decode::print::{MANAGED_FIELDS, REVEAL},
     keyspace::{Read, range_of},

@@ -13,14 +13,14 @@ use go_flags::{
     exit::{Failure, Outcome},
 };
 use go_text::size;
-use inspect::key_view::{
+use key_view::{
     children::SEPARATOR,
     decode::Show,
     keyspace::{count, range_of},
+    lines,
 };
 
 use super::place::Place;
-use crate::browser::history::lines;
 
 /// Prints the changes to a key or prefix, until `--count` of them have arrived.
 pub(super) async fn watch(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {

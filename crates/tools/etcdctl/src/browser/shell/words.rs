@@ -10,7 +10,7 @@ use go_text::{
     quote::{quote, unquote},
     words::double_quoted,
 };
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct CommandLine {

@@ -16,7 +16,7 @@ use go_flags::{
     Invocation,
     exit::{Failure, Outcome},
 };
-use inspect::key_view::{
+use key_view::{
     children::{SEPARATOR, prefix_of},
     decode::text,
     keyspace::{Content, Keyspace, Pages, Read, count, get as get_key, range_of},
@@ -29,8 +29,8 @@ use super::{
 use crate::{
     browser::tree::{ls::keys_text, nothing_at},
     commands::put,
-    printer::Output,
 };
+use printer::Output;
 
 /// The number of keys in one transaction. With two comparisons and two operations each, that
 /// reaches etcd's default limit of 128.

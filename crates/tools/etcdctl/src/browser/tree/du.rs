@@ -5,17 +5,17 @@
 
 use std::io::Write;
 
-use api::kv::KeyValue;
 use go_flags::{
     Command, Group,
     exit::Outcome,
     flag::{Flag, Flags, Kind},
 };
 use go_text::size;
-use inspect::key_view::{
-    children::{SEPARATOR, prefix_of},
+use key_view::{
+    children::prefix_of,
     decode::{json, node::Node},
-    keyspace::{Content, Pages, Read, get},
+    keyspace::{Pages, Read, get},
+    usage::{Tally, Usage},
 };
 
 use super::{
@@ -24,13 +24,6 @@ use super::{
     nothing_at,
 };
 use crate::browser;
-
-/// The number of keys in the first request.
-const FIRST_PAGE: i64 = 16;
-/// The maximum number of keys in a request. It is small because large values may follow small ones.
-const LAST_PAGE: i64 = 256;
-/// The target size of a response.
-const PAGE_BYTES: u64 = 4 << 20;
 
 pub(crate) static COMMAND: Command = Command::new(
     "du [options] [prefix]",
@@ -49,20 +42,6 @@ pub(crate) static COMMAND: Command = Command::new(
     Flag::new("bytes", Kind::Bool, "show exact sizes in bytes").short('b'),
     REV,
 ]);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Usage {
-    pub(super) name: Vec<u8>,
-    pub(super) keys: i64,
-    pub(super) bytes: u64,
-}
-
-impl Usage {
-    fn add(&mut self, kv: &KeyValue) {
-        self.keys += 1;
-        self.bytes += (kv.key.len() + kv.value.len()) as u64;
-    }
-}
 
 pub(crate) async fn du<R: Read>(
     reader: &R,
@@ -110,41 +89,15 @@ pub(super) async fn measure<R: Read>(
     depth: usize,
 ) -> Result<(Vec<Usage>, Usage), client::error::Error> {
     let prefix = prefix_of(path);
-    let mut total = Usage { name: prefix.clone(), ..Usage::default() };
-    let mut parts: Vec<Usage> = Vec::new();
-    // The prefixes of the current key, outermost first, as indexes into `parts`.
-    let mut open: Vec<usize> = Vec::new();
+    let mut tally = Tally::new(&prefix, depth);
     let mut pages = Pages::new(reader, &prefix, 0);
-    let mut limit = FIRST_PAGE;
-    loop {
-        let page = pages.next(limit, Content::Values).await?;
-        if page.is_empty() {
-            break;
-        }
-        let before = total.bytes;
-        for kv in &page {
-            total.add(kv);
-            open.retain(|at| kv.key.starts_with(&parts[*at].name));
-            let known = open.last().map_or(prefix.len(), |at| parts[*at].name.len());
-            let ends = kv.key.iter().enumerate().skip(known).filter(|(_, b)| **b == SEPARATOR);
-            for (end, _) in ends.take(depth - open.len()) {
-                let name = kv.key[..=end].to_vec();
-                open.push(parts.len());
-                parts.push(Usage { name, ..Usage::default() });
-            }
-            for at in &open {
-                parts[*at].add(kv);
-            }
-        }
-        // Size the next request by the average size of the keys in this one.
-        let each = (total.bytes - before) / page.len() as u64;
-        let fitting = i64::try_from(PAGE_BYTES / each.max(1)).unwrap_or(LAST_PAGE);
-        limit = fitting.clamp(FIRST_PAGE, LAST_PAGE.min(limit * 4));
+    while !pages.is_done() {
+        tally.add(&pages.next_values().await?);
     }
     if path != prefix
         && let Some(kv) = get(reader, path, pages.revision()).await?
     {
-        total.add(&kv);
+        tally.total.add(&kv);
     }
-    Ok((parts, total))
+    Ok((tally.parts, tally.total))
 }

@@ -2,24 +2,25 @@
 
 use std::io::Write;
 
-use api::{etcdserverpb::RangeRequest, kv::KeyValue};
+use api::kv::KeyValue;
 use go_flags::{
     Command, Group,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
 use go_text::size;
-use inspect::key_view::{
+use key_view::{
     children::{Child, Children, prefix_of},
     decode::{json, node::Node, text},
-    keyspace::{Read, count, decoded, get},
+    keyspace::{Read, count, get},
+    values::Values,
 };
 
 use super::{OutputStyle, nothing_at};
 use crate::browser;
 
-/// The number of keys whose values are read in one request, to get their sizes.
-const VALUES_PAGE: usize = 16;
+/// The number of keys that are collected before their values are read, to get their sizes.
+const BATCH: usize = 1024;
 
 pub(crate) static COMMAND: Command = Command::new(
     "ls [options] [prefix]",
@@ -57,12 +58,13 @@ pub(crate) async fn ls<R: Read>(
     let prefix = prefix_of(path);
     let mut children = Children::new(reader, &prefix, 0);
     let mut next = children.next().await?;
-    let mut rows =
-        Rows { reader, revision: children.revision(), style, long, out, has_rows: false };
+    let revision = children.revision();
+    let values = Values::new(reader, revision);
+    let mut rows = Rows { values, style, long, out, has_rows: false };
     if path != prefix
-        && let Some(kv) = get(reader, path, rows.revision).await?
+        && let Some(kv) = get(reader, path, revision).await?
     {
-        rows.keys(vec![(path.to_vec(), kv)]).await?;
+        rows.key(path, &kv)?;
     }
     let mut keys = Vec::new();
     while let Some(child) = next {
@@ -70,10 +72,14 @@ pub(crate) async fn ls<R: Read>(
             Child::Key { name, kv } => keys.push((name, kv)),
             Child::Prefix(name) => {
                 rows.keys(std::mem::take(&mut keys)).await?;
-                rows.prefix(&prefix, &name).await?;
+                let below = match children.take_below().count() {
+                    None if long => count(reader, &[&prefix[..], &name].concat(), revision).await?,
+                    known => known.unwrap_or_default(),
+                };
+                rows.prefix(&name, below)?;
             }
         }
-        if keys.len() == VALUES_PAGE {
+        if keys.len() == BATCH {
             rows.keys(std::mem::take(&mut keys)).await?;
         }
         next = children.next().await?;
@@ -87,8 +93,7 @@ pub(crate) async fn ls<R: Read>(
 
 /// Writes the rows of a listing as they are read.
 struct Rows<'a, R> {
-    reader: &'a R,
-    revision: i64,
+    values: Values<'a, R>,
     style: OutputStyle,
     long: bool,
     out: &'a mut dyn Write,
@@ -97,23 +102,17 @@ struct Rows<'a, R> {
 
 impl<R: Read> Rows<'_, R> {
     /// Writes the rows of keys that are adjacent in the key space.
-    async fn keys(&mut self, mut keys: Vec<(Vec<u8>, KeyValue)>) -> Outcome {
-        if self.long
-            && let (Some((_, first)), Some((_, last))) = (keys.first(), keys.last())
-        {
-            // The keys were read without values and leases. At the same revision, this range holds
-            // exactly the same keys.
-            let request = RangeRequest {
-                range_end: [&last.key[..], &[0]].concat().into(),
-                revision: self.revision,
-                ..client::kv::get(first.key.clone())
+    async fn keys(&mut self, keys: Vec<(Vec<u8>, KeyValue)>) -> Outcome {
+        let Some((_, last)) = keys.last() else { return Ok(()) };
+        for (name, kv) in &keys {
+            // The keys were read without values and leases.
+            let complete = match self.long {
+                true => self.values.get(&kv.key, &last.key).await?,
+                false => None,
             };
-            let response = self.reader.range(request).await?;
-            for ((_, kv), complete) in keys.iter_mut().zip(decoded(&response)?) {
-                *kv = complete;
-            }
+            self.key(name, complete.as_ref().unwrap_or(kv))?;
         }
-        keys.iter().try_for_each(|(name, kv)| self.key(name, kv))
+        Ok(())
     }
 
     fn key(&mut self, name: &[u8], kv: &KeyValue) -> Outcome {
@@ -148,12 +147,9 @@ impl<R: Read> Rows<'_, R> {
         Ok(self.out.write_all(b"\n")?)
     }
 
-    async fn prefix(&mut self, prefix: &[u8], name: &[u8]) -> Outcome {
+    /// `keys` is shown only in a long listing.
+    fn prefix(&mut self, name: &[u8], keys: i64) -> Outcome {
         self.head()?;
-        let keys = match self.long {
-            true => count(self.reader, &[prefix, name].concat(), self.revision).await?,
-            false => 0,
-        };
         if self.style.json {
             let mut members = vec![("prefix", name_node(name))];
             if self.long {

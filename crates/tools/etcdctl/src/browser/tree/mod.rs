@@ -9,7 +9,7 @@ pub(crate) mod ls;
 pub(crate) mod walk;
 
 use go_flags::exit::Failure;
-use inspect::key_view::{
+use key_view::{
     decode::{paint::Screen, text},
     keyspace::Keyspace,
 };

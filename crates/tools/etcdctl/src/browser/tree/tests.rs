@@ -11,41 +11,63 @@ use api::{
     range::KeyRange,
 };
 use client::error::Error;
-use inspect::key_view::{
+use key_view::{
     children::{Child, Children, prefix_of, top},
     decode::paint::Screen,
     keyspace::Read,
+    usage::Usage,
+    values::RESPONSE_BYTES_MAX,
 };
 
-use super::{
-    OutputStyle,
-    du::{Usage, measure},
-    ls::ls,
-    walk::tree,
-};
+use super::{OutputStyle, du::measure, ls::ls, walk::tree};
 
 /// A key space with one revision, which counts the requests and the keys that it returns.
 struct Store {
     keys: BTreeMap<Vec<u8>, usize>,
     reads: AtomicUsize,
     sent: AtomicUsize,
+    /// The size of the largest response that was not refused.
+    largest: AtomicUsize,
+    /// The past revision that every request must name, or 0.
+    past: i64,
 }
 
 impl Store {
     fn new(keys: impl IntoIterator<Item = (impl Into<Vec<u8>>, usize)>) -> Store {
         let keys = keys.into_iter().map(|(key, size)| (key.into(), size)).collect();
-        Store { keys, reads: AtomicUsize::new(0), sent: AtomicUsize::new(0) }
+        let [reads, sent, largest] = Default::default();
+        Store { keys, reads, sent, largest, past: 0 }
     }
 }
 
 impl Read for Store {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        self.range_within(request, usize::MAX).await
+    }
+
+    fn revision(&self) -> i64 {
+        self.past
+    }
+
+    async fn range_within(
+        &self,
+        request: RangeRequest,
+        most: usize,
+    ) -> Result<RangeResponse, Error> {
+        assert!(self.past == 0 || [0, self.past].contains(&request.revision), "{request:?}");
         self.reads.fetch_add(1, Ordering::Relaxed);
         let range = KeyRange::new(request.key, request.range_end);
         let all: Vec<_> = self.keys.iter().filter(|(key, _)| range.contains(key)).collect();
         let limit =
             usize::try_from(request.limit).unwrap().checked_sub(1).map_or(all.len(), |n| n + 1);
         let shown = if request.count_only { 0 } else { limit.min(all.len()) };
+        let sizes = all[..shown].iter().map(|(_, size)| **size);
+        let bytes = if request.keys_only { 0 } else { sizes.sum() };
+        if bytes > most {
+            let message = http_stack::grpc::too_large(bytes, most);
+            return Err(Error::Status { code: client::Code::ResourceExhausted, message });
+        }
+        self.largest.fetch_max(bytes, Ordering::Relaxed);
         self.sent.fetch_add(shown, Ordering::Relaxed);
         let kvs = all[..shown].iter().map(|(key, size)| {
             let value = vec![b'x'; if request.keys_only { 0 } else { **size }];
@@ -157,6 +179,42 @@ fn ls_prints_short_long_and_json_rows() {
     let style = OutputStyle { json: false, screen: Screen::PIPE };
     let failure = run(ls(&store, style, b"/none", false, &mut Vec::new())).unwrap_err();
     assert_eq!(failure.to_string(), "no keys found at /none");
+}
+
+fn long_listing(store: &Store) -> String {
+    let mut out = Vec::new();
+    let style = OutputStyle { json: true, screen: Screen::PIPE };
+    run(ls(store, style, b"/p/", true, &mut out)).unwrap();
+    String::from_utf8(out).unwrap()
+}
+
+#[test]
+fn a_long_listing_takes_few_reads() {
+    let store = Store::new((0..3000).map(|at| (format!("/p/{at:04}"), 1000)));
+    assert_eq!(long_listing(&store).matches("\"size\":1000}").count(), 3000);
+    assert!(store.reads.load(Ordering::Relaxed) < 30);
+    let store = Store::new((0..3000).map(|at| (format!("/p/{:04}/{at}", at / 2), 1)));
+    assert_eq!(long_listing(&store).matches("\"keys\":2}").count(), 1500);
+    assert!(store.reads.load(Ordering::Relaxed) < 30);
+}
+
+#[test]
+fn responses_stay_small_when_large_values_follow_small_ones() {
+    let size = |at| if at < 500 { 1 } else { 1_500_000 };
+    let store = Store::new((0..520).map(|at| (format!("/p/{at:03}"), size(at))));
+    assert_eq!(long_listing(&store).matches("\"size\":1500000}").count(), 20);
+    assert_eq!(run(measure(&store, b"/p/", 1)).unwrap().1.keys, 520);
+    assert!(store.largest.load(Ordering::Relaxed) <= RESPONSE_BYTES_MAX);
+    // A single value is read whatever its size.
+    let store = Store::new([("/p/a", RESPONSE_BYTES_MAX + 1), ("/p/b", 1)]);
+    assert_eq!(long_listing(&store).lines().count(), 2);
+}
+
+#[test]
+fn every_page_of_a_past_revision_is_read_at_that_revision() {
+    let store = Store { past: 7, ..Store::new((0..100).map(|at| (format!("/p/{at:02}"), 1))) };
+    assert_eq!(long_listing(&store).lines().count(), 100);
+    assert_eq!(run(measure(&store, b"/p/", 1)).unwrap().1.keys, 100);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
-use inspect::key_view::{
+use key_view::{
     children::{Below, Child, Children, prefix_of},
     decode::paint::Screen,
     keyspace::{Read, count},

@@ -11,7 +11,7 @@ use go_flags::{
     format::Format,
     progress,
 };
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 
 use super::{
     super::doctor::commands,

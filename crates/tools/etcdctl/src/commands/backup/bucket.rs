@@ -19,10 +19,8 @@ use go_text::{duration, size};
 use restore::State;
 
 use super::members::with_live_timeline;
-use crate::{
-    printer::{Record, Records, Value},
-    session::Session,
-};
+use crate::session::Session;
+use printer::{Record, Records, Value};
 
 /// Without `--max-age`, a backup that is older than this gets a warning.
 const OLD: Duration = Duration::from_secs(24 * 3600);

@@ -14,9 +14,10 @@ use api::{
 use bytes::Bytes;
 use client::kv::{delete_op, put_op, txn, written_at};
 use go_flags::exit::{Failure, Outcome};
+use key_view::decode::is_kubernetes;
 use prost::Message;
 
-use super::{object::is_kubernetes, source::Keys};
+use super::source::Keys;
 
 /// The maximum size of the keys and values in one transaction. It is well below etcd's request
 /// limit.
@@ -46,7 +47,7 @@ impl Change {
     /// object. That is the key without the namespace and the name. All cluster-scoped resources of
     /// a group count as one, because an encrypted value does not show whether it has a namespace.
     fn resource(&self) -> Option<&[u8]> {
-        let kv = self.then.iter().chain(&self.now).find(|kv| is_kubernetes(kv))?;
+        let kv = self.then.iter().chain(&self.now).find(|kv| is_kubernetes(&kv.value))?;
         Some(kv.key.rsplitn(3, |byte| *byte == b'/').nth(2).unwrap_or_default())
     }
 

@@ -1,10 +1,7 @@
 //! `backup history`: shows the versions of a key that a backup contains, with their times. Unlike
 //! `etcdctl history`, it needs no running cluster and is not limited by compaction.
 
-use std::{
-    collections::HashSet,
-    io::{BufWriter, Write, stdout},
-};
+use std::{collections::HashSet, io::Write};
 
 use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
 use backup::{
@@ -19,7 +16,7 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
-use inspect::key_view::decode::{
+use key_view::decode::{
     Show, Style,
     paint::Screen,
     print::{MANAGED_FIELDS, Printer, REVEAL},
@@ -187,7 +184,7 @@ fn run(invocation: &Invocation) -> Outcome {
     if limit > 0 {
         first = first.max(versions.len().saturating_sub(limit));
     }
-    let mut out = BufWriter::new(stdout().lock());
+    let mut out = printer::buffered_stdout();
     for (at, version) in versions.iter().enumerate().skip(first) {
         let previous = at.checked_sub(1).and_then(|at| versions[at].kv.as_ref());
         let event = version.event(previous);

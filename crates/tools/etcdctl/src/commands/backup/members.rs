@@ -24,13 +24,9 @@ use go_flags::{
     format::Format,
 };
 use go_text::duration;
+use printer::{Record, Records, Value};
 
-use crate::{
-    commands::endpoint::endpoints,
-    confirm::is_confirmed,
-    printer::{Record, Records, Value},
-    session::Session,
-};
+use crate::{commands::endpoint::endpoints, confirm::is_confirmed, session::Session};
 
 /// The interval at which the leader is polled until the full backup is stored.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

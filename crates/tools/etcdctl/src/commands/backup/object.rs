@@ -1,7 +1,7 @@
 //! The fields of a stored Kubernetes object that the backup commands use.
 
 use api::kv::KeyValue;
-use inspect::key_view::decode::{self, Decoded, Form, Show, Style, paint::Paint};
+use key_view::decode::{self, Decoded, Show, Style, paint::Paint};
 use serde_json::Value;
 
 /// Decodes a value as `etcdctl get --decode=json` does.
@@ -11,11 +11,6 @@ pub(super) fn decode(kv: &KeyValue, show: Show) -> Value {
 
 fn json(decoded: &Decoded) -> Value {
     serde_json::from_str(&decoded.render(Style::Json, Paint::OFF)).unwrap_or_default()
-}
-
-/// Returns whether a value is a Kubernetes object in any encoding, including an encrypted one.
-pub(super) fn is_kubernetes(kv: &KeyValue) -> bool {
-    matches!(decode::decode(&kv.value, Show::default()).form(), Form::Kubernetes | Form::Opaque)
 }
 
 /// A decoded object. An unreadable value, such as an encrypted one, has no fields.

@@ -11,7 +11,8 @@ use api::{
 };
 use go_flags::exit::Failure;
 use go_text::{quote::shell_word, size::bytes};
-use inspect::{doctor::Commands, key_view::decode::text};
+use inspect::doctor::Commands;
+use key_view::decode::text;
 
 use crate::session::Session;
 

@@ -5,10 +5,7 @@
 
 mod services;
 
-use std::{
-    collections::BTreeMap,
-    io::{BufWriter, Write, stdout},
-};
+use std::{collections::BTreeMap, io::Write};
 
 use api::kv::KeyValue;
 use backup::plan::{Moment, Target};
@@ -18,8 +15,8 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
-use inspect::key_view::decode::{
-    Show,
+use key_view::decode::{
+    Show, is_kubernetes,
     paint::Screen,
     print::{MANAGED_FIELDS, REVEAL},
     text,
@@ -31,7 +28,7 @@ use super::{
     changes::{Change, next_pair},
     deletions::Search,
     members::with_live_timeline,
-    object::{Object, is_kubernetes},
+    object::Object,
     pattern::{EXCLUDE, Exclusions, Pattern},
     source::{Source, restored},
 };
@@ -246,7 +243,7 @@ fn compare(
     }
     let is_exact = patterns.iter().all(|pattern| !pattern.is_prefix && !pattern.is_glob);
     for (key, change) in differences {
-        let object = change.then.as_ref().filter(|kv| is_kubernetes(kv)).map(Object::of);
+        let object = change.then.as_ref().filter(|kv| is_kubernetes(&kv.value)).map(Object::of);
         // An object that is still being deleted may return to an earlier step of its deletion.
         let marked = object.as_ref().filter(|object| {
             object.is_terminating() && !change.now.iter().any(|kv| Object::of(kv).is_terminating())
@@ -333,10 +330,11 @@ fn keys(count: usize) -> String {
 fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
     let style = OutputStyle { screen: Screen::stdout(), json };
     let show = Show::from_flags(&session.flags);
-    let mut out = BufWriter::new(stdout().lock());
+    let mut out = printer::buffered_stdout();
+    let is_brief = session.flags.bool("brief");
     for change in changes {
         let key = change.key();
-        if !session.flags.bool("brief") {
+        if !is_brief {
             difference(style, &key, change.values(), show, &mut out)?;
             continue;
         }

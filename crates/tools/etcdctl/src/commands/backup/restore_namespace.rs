@@ -16,7 +16,7 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 use restore::State;
 use restore_cli::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
 use serde_json::{Value, json};

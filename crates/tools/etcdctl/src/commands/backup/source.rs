@@ -7,12 +7,15 @@ use backup::plan::Selection;
 use bytes::Bytes;
 use client::kv::get;
 use go_flags::exit::Failure;
-use inspect::key_view::keyspace::{decoded, range_of};
+use key_view::{
+    keyspace::{decoded, range_of},
+    values::PageSize,
+};
 use restore::{Fetch, State};
 
 use crate::session::Session;
 
-/// The number of keys in one request.
+/// The most keys in one request.
 const PAGE: i64 = 1000;
 
 /// The keys of one response, and whether there are more.
@@ -39,7 +42,12 @@ impl<'a> Source<'a> {
         let revision = response.header.unwrap_or_default().revision;
         let read = move |request: &RangeRequest| -> Page {
             let request = RangeRequest { revision, ..request.clone() };
-            let response = session.run(client.with_timeout(session.timeout()).range(request))?;
+            let mut response =
+                session.run(client.with_timeout(session.timeout()).range(request))?;
+            // Callers keep single keys, which must not keep their whole page in memory.
+            for kv in &mut response.kvs {
+                kv.0 = Bytes::copy_from_slice(&kv.0);
+            }
             Ok((decoded(&response)?, response.more))
         };
         Ok((Source { read: Box::new(read) }, revision))
@@ -63,8 +71,13 @@ impl<'a> Source<'a> {
 
     /// Returns the keys of a range in ascending order.
     pub(super) fn range(&self, request: RangeRequest) -> Keys<'_> {
-        let request = RangeRequest { limit: PAGE, ..request };
-        Keys { request, read: &*self.read, page: VecDeque::new(), is_done: false }
+        Keys {
+            request,
+            size: PageSize::new(PAGE),
+            read: &*self.read,
+            page: VecDeque::new(),
+            is_done: false,
+        }
     }
 }
 
@@ -101,6 +114,7 @@ pub(super) fn prefixed(prefix: impl AsRef<[u8]>) -> RangeRequest {
 /// A cursor over the keys of a range.
 pub(super) struct Keys<'a> {
     request: RangeRequest,
+    size: PageSize,
     read: &'a (dyn Fn(&RangeRequest) -> Page + 'a),
     page: VecDeque<KeyValue>,
     is_done: bool,
@@ -110,7 +124,9 @@ impl Keys<'_> {
     /// Returns the next key without advancing.
     pub(super) fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
         if self.page.is_empty() && !self.is_done {
+            self.request.limit = self.size.keys();
             let (kvs, has_more) = (self.read)(&self.request)?;
+            self.size.adapt(&kvs);
             if let Some(last) = kvs.last() {
                 self.request.key = [&last.key[..], &[0]].concat().into();
             }
@@ -118,6 +134,14 @@ impl Keys<'_> {
             self.page = kvs.into();
         }
         Ok(self.page.front())
+    }
+
+    /// Advances to a key, and returns it if it exists.
+    pub(super) fn seek(&mut self, key: &[u8]) -> Result<Option<KeyValue>, Failure> {
+        while self.peek()?.is_some_and(|kv| kv.key < key) {
+            self.page.pop_front();
+        }
+        Ok(self.page.pop_front_if(|kv| kv.key == key))
     }
 
     /// Returns the next key and advances.

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use api::error::Error;
 use go_flags::exit::{Failure, Outcome};
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 
 use super::super::{
     changes::Change,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use go_flags::exit::Failure;
 use go_text::quote::shell_word;
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 use serde_json::json;
 
 use super::{

@@ -4,7 +4,7 @@
 use backup::plan::{Moment, Point, Selection};
 use go_flags::{exit::Failure, flag::Flags};
 use go_text::quote::shell_word;
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 use restore::State;
 use restore_cli::{FROM, KEY_FILE, TIMELINE};
 

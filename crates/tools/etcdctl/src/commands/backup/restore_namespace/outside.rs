@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use go_flags::exit::Failure;
-use inspect::key_view::decode::text;
+use key_view::decode::text;
 
 use super::{
     super::{apply, object::Object, source::Source},

@@ -91,12 +91,17 @@ impl Plan {
         while let Some(kv) = keys.pop()? {
             names.entry(layout::name(&kv.key).to_vec()).or_default().push(kv.key);
         }
+        // The objects of a resource are adjacent, and are read in pages.
+        let mut folders = HashMap::new();
         for (at, item) in plan.items.iter_mut().enumerate() {
             let key = &item.kv.key;
             item.action = if item.resource == "events" {
                 Action::Skip("is an event")
             } else if names.get(layout::name(key)).is_some_and(|keys| keys.contains(key)) {
-                let current = now.get(key)?.map(|kv| Object::of(&kv));
+                let folder = key.slice(..key.len() - layout::name(key).len());
+                let rest = RangeRequest { key: key.clone(), ..prefixed(&folder) };
+                let objects = folders.entry(folder).or_insert_with(|| now.range(rest));
+                let current = objects.seek(key)?.map(|kv| Object::of(&kv));
                 let uids = current.as_ref().and_then(Object::uid).zip(item.object.uid());
                 item.is_replaced = uids.is_some_and(|(current, earlier)| current != earlier);
                 Action::Keep

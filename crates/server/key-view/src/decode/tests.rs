@@ -464,7 +464,8 @@ proptest! {
 
     #[test]
     fn yaml_reads_back(node in node()) {
-        let text = yaml::write(&node, Paint::OFF);
+        let mut text = String::new();
+yaml::write(&mut text, &node, Paint::OFF);
         let read: serde_norway::Value = serde_norway::from_str(&text)
             .map_err(|error| TestCaseError::fail(format!("{error}: {text}")))?;
         prop_assert!(same(&read, &node), "{text}\n{read:?}");
@@ -475,5 +476,19 @@ proptest! {
         for text in [json::write(&node, Paint::OFF), json::write_line(&node)] {
             prop_assert_eq!(json::read(text.as_bytes()), Some(node.clone()));
         }
+    }
+}
+
+#[test]
+fn kubernetes_objects_are_told_from_other_json() {
+    for (value, expected) in [
+        (&br#"{"apiVersion":"v1","kind":"Pod"}"#[..], true),
+        (br#"{"\u0061piVersion":"v1","kind":"Pod"}"#, true),
+        (b"k8s:enc:aescbc:v1:key1:...", true),
+        (&object("v1", "Pod", &[]), true),
+        (br#"{"spec":{"apiVersion":"v1"},"kind":"Pod"}"#, false),
+        (br#"{"kind":"tea"}"#, false),
+    ] {
+        assert_eq!(is_kubernetes(value), expected, "{}", quote(value));
     }
 }

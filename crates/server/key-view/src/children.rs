@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use api::kv::KeyValue;
 use client::error::Error;
 
-use super::keyspace::{Content, Pages, Read};
+use crate::keyspace::{Content, Pages, Read};
 
 pub const SEPARATOR: u8 = b'/';
 /// The size of the first page, and of the page after a skipped range.
@@ -120,12 +120,11 @@ impl<'a, R: Read> Children<'a, R> {
             self.limit = (self.limit * 2).min(PAGE_MAX);
         }
         let Some(kv) = self.read.pop_front() else { return Ok(None) };
-        let name = &kv.key[self.prefix.len()..];
-        let Some(at) = name.iter().position(|byte| *byte == SEPARATOR) else {
+        let name = first_name(&kv.key[self.prefix.len()..]).to_vec();
+        if name.last() != Some(&SEPARATOR) {
             self.below = Below::default();
-            return Ok(Some(Child::Key { name: name.to_vec(), kv }));
-        };
-        let name = name[..=at].to_vec();
+            return Ok(Some(Child::Key { name, kv }));
+        }
         let below = [&self.prefix[..], &name].concat();
         self.below.keys.clear();
         self.below.keys.push_back(kv);
@@ -147,6 +146,11 @@ impl<'a, R: Read> Children<'a, R> {
     pub fn take_below(&mut self) -> Below {
         std::mem::take(&mut self.below)
     }
+}
+
+/// Returns a path up to and including its first separator.
+fn first_name(path: &[u8]) -> &[u8] {
+    memchr::memchr(SEPARATOR, path).map_or(path, |at| &path[..=at])
 }
 
 /// Returns the root prefix: `/` if every key begins with it, and otherwise the empty prefix.

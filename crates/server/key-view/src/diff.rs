@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 pub use similar::ChangeTag;
-use similar::TextDiff;
+use similar::{DiffOp, DiffableStr, TextDiff};
 
 /// The number of unchanged lines around each change.
 const CONTEXT: usize = 3;
 /// After this time the search for the shortest diff stops. The result is then correct, but longer.
 const SEARCH_LIMIT: Duration = Duration::from_secs(1);
+/// Texts up to this size together take far less, and reading the clock would be much of it.
+const UNTIMED_BYTES_MAX: usize = 16 << 10;
 
 /// One line of a diff.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct Line<'a> {
     /// Whether the line was added, removed or kept.
     pub tag: ChangeTag,
     /// Its number in the old text, from 1.
@@ -20,21 +22,27 @@ pub struct Line {
     /// Its number in the new text, from 1.
     pub new: Option<usize>,
     /// Its text, without the line feed.
-    pub text: String,
+    pub text: &'a str,
 }
 
 /// Returns the groups of changed lines, each with its context.
-pub fn hunks(before: &str, after: &str) -> Vec<Vec<Line>> {
-    let diff = TextDiff::configure().timeout(SEARCH_LIMIT).diff_lines(before, after);
-    let hunk = |group: Vec<_>| {
-        let changes = group.iter().flat_map(|op| diff.iter_changes(op));
+pub fn hunks<'a>(before: &'a str, after: &'a str) -> Vec<Vec<Line<'a>>> {
+    let mut config = TextDiff::configure();
+    if before.len() + after.len() > UNTIMED_BYTES_MAX {
+        config.timeout(SEARCH_LIMIT);
+    }
+    let [old, new] = [before, after].map(DiffableStr::tokenize_lines);
+    let groups = config.diff_slices(&old, &new).grouped_ops(CONTEXT);
+
+    let hunk = |group: Vec<DiffOp>| {
+        let changes = group.iter().flat_map(|op| op.iter_changes(&old, &new));
         let lines = changes.map(|change| Line {
             tag: change.tag(),
             old: change.old_index().map(|index| index + 1),
             new: change.new_index().map(|index| index + 1),
-            text: change.value().trim_end_matches('\n').to_owned(),
+            text: change.value().trim_end_matches('\n'),
         });
         lines.collect()
     };
-    diff.grouped_ops(CONTEXT).into_iter().map(hunk).collect()
+    groups.into_iter().map(hunk).collect()
 }

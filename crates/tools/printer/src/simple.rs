@@ -9,23 +9,24 @@ use api::{
     range::prefix_end,
 };
 use client::watch::WatchResponse;
-use inspect::key_view::decode::text;
+use go_text::quote::hex_escape;
+use key_view::decode::text;
 
-use super::{
+use crate::{
     output::{Health, Output, decoded},
     rows,
 };
 
-pub(super) struct Simple {
+pub(crate) struct Simple {
     /// Whether keys and values are printed as `\xNN` escapes.
-    pub(super) hex: bool,
-    pub(super) value_only: bool,
+    pub(crate) hex: bool,
+    pub(crate) value_only: bool,
     /// Whether the output is a terminal, for which control characters in keys are escaped.
-    pub(super) terminal: bool,
+    pub(crate) terminal: bool,
 }
 
 impl Simple {
-    pub(super) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> io::Result<()> {
         let cluster = |header: &Option<pb::ResponseHeader>| header.map_or(0, |h| h.cluster_id);
         match output {
             Output::Get(response) => self.kvs(&response.kvs, out),
@@ -100,8 +101,12 @@ impl Simple {
             out.write_all(bytes)?;
             return out.write_all(b"\n");
         }
-        for byte in bytes {
-            write!(out, "\\x{byte:02x}")?;
+        let mut escapes = [[0; 4]; 256];
+        for chunk in bytes.chunks(escapes.len()) {
+            for (escape, byte) in escapes.iter_mut().zip(chunk) {
+                *escape = hex_escape(*byte);
+            }
+            out.write_all(escapes[..chunk.len()].as_flattened())?;
         }
         out.write_all(b"\n")
     }

@@ -5,27 +5,26 @@
 
 use std::fmt::Write;
 
-use go_text::quote::is_printable;
+use go_text::quote::{self, is_printable, push_escaped};
 
 use super::{node::Node, paint::Paint, text::is_text_char};
 
-/// Formats a document, with a final newline.
-pub(super) fn write(node: &Node, paint: Paint) -> String {
-    let mut out = Writer { out: String::new(), paint };
+/// Appends a document, with a final newline.
+pub(super) fn write(out: &mut String, node: &Node, paint: Paint) {
+    let mut out = Writer { out, paint };
     match node {
         Node::Map(members) if !members.is_empty() => out.map(members, 0, false),
         Node::List(list) if !list.is_empty() => out.list(list, 0, false),
         other => out.scalar(other, 0),
     }
-    out.out
 }
 
-struct Writer {
-    out: String,
+struct Writer<'a> {
+    out: &'a mut String,
     paint: Paint,
 }
 
-impl Writer {
+impl Writer<'_> {
     fn indent(&mut self, indent: usize) {
         self.out.extend(std::iter::repeat_n(' ', indent));
     }
@@ -36,8 +35,10 @@ impl Writer {
             if !std::mem::take(&mut inline) {
                 self.indent(indent);
             }
-            let name = if is_plain(name) { name.clone() } else { quoted(name) };
-            self.out.push_str(&self.paint.name(&name));
+            self.paint.push_name(self.out, |out| match is_plain(name) {
+                true => out.push_str(name),
+                false => push_quoted(out, name),
+            });
             self.out.push(':');
             match value {
                 Node::Map(members) if !members.is_empty() => {
@@ -72,19 +73,18 @@ impl Writer {
 
     /// Writes a value on the current line, and ends the line.
     fn scalar(&mut self, node: &Node, indent: usize) {
-        let text = match node {
-            Node::Null => "null".to_owned(),
-            Node::Bool(value) => value.to_string(),
-            Node::Int(value) => value.to_string(),
-            Node::Uint(value) => value.to_string(),
-            Node::Float(value) => float(*value),
-            Node::Map(_) => "{}".to_owned(),
-            Node::List(_) => "[]".to_owned(),
-            Node::Text(text) if is_plain(text) => text.clone(),
+        match node {
+            Node::Null => self.out.push_str("null"),
+            Node::Bool(value) => self.out.push_str(&value.to_string()),
+            Node::Int(value) => self.out.push_str(&value.to_string()),
+            Node::Uint(value) => self.out.push_str(&value.to_string()),
+            Node::Float(value) => self.out.push_str(&float(*value)),
+            Node::Map(_) => self.out.push_str("{}"),
+            Node::List(_) => self.out.push_str("[]"),
+            Node::Text(text) if is_plain(text) => self.out.push_str(text),
             Node::Text(text) if is_block(text) => return self.block(text, indent),
-            Node::Text(text) => quoted(text),
-        };
-        self.out.push_str(&text);
+            Node::Text(text) => push_quoted(self.out, text),
+        }
         self.out.push('\n');
     }
 
@@ -127,27 +127,33 @@ fn is_block(text: &str) -> bool {
 
 /// Returns whether a string parses back unchanged without quotes.
 fn is_plain(text: &str) -> bool {
-    let Some(first) = text.chars().next() else { return false };
-    let dash =
-        first == '-' && text.len() > 1 && !text.starts_with("- ") && !text.starts_with("--- ");
-    (dash || !"-?:,[]{}#&*!|>'\"%@`=~".contains(first))
-        && text != "---"
-        && text != "..."
-        && text != "<<"
-        && !text.starts_with("... ")
-        && text.chars().all(is_printable)
-        && !text.starts_with(' ')
-        && !text.ends_with([' ', ':'])
-        && !text.contains(": ")
-        && !text.contains(" #")
+    let is_start_plain = match text.as_bytes() {
+        [] | b"-" | b"---" | b"..." | b"<<" => false,
+        [b'-', ..] => true,
+        [b'?' | b':' | b',' | b'[' | b']' | b'{' | b'}' | b'#' | b'&' | b'*' | b'!', ..] => false,
+        [b'|' | b'>' | b'\'' | b'"' | b'%' | b'@' | b'`' | b'=' | b'~', ..] => false,
+        _ => true,
+    };
+    is_start_plain
+        && (text.bytes().all(|byte| byte.is_ascii_graphic()) || is_plain_phrase(text))
+        && !text.ends_with(':')
         && !is_keyword(text)
         && !looks_like_number(text)
+}
+
+/// Makes the further checks for a string with spaces or characters outside printable ASCII.
+fn is_plain_phrase(text: &str) -> bool {
+    text.chars().all(is_printable)
+        && ![" ", "- ", "--- ", "... "].iter().any(|start| text.starts_with(start))
+        && !text.ends_with(' ')
+        && !text.contains(": ")
+        && !text.contains(" #")
 }
 
 /// Returns whether some YAML parser would read a word as a boolean or as null.
 fn is_keyword(text: &str) -> bool {
     const WORDS: [&str; 10] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "none"];
-    WORDS.contains(&text.to_lowercase().as_str())
+    WORDS.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// Returns whether a string could be read as a number or a time. A false positive only adds quotes.
@@ -172,28 +178,25 @@ fn looks_like_number(text: &str) -> bool {
         || lower.parse::<f64>().is_ok()
 }
 
-/// Formats a string in double quotes, with escapes.
-fn quoted(text: &str) -> String {
-    let mut out = String::from("\"");
-    for c in text.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\t' => out.push_str("\\t"),
-            '\r' => out.push_str("\\r"),
-            c if is_printable(c) => out.push(c),
-            c => {
-                let code = u32::from(c);
-                let escaped = match code {
-                    0..=0xff => write!(out, "\\x{code:02x}"),
-                    0x100..=0xffff => write!(out, "\\u{code:04x}"),
-                    _ => write!(out, "\\U{code:08x}"),
-                };
-                escaped.expect("writing to a String cannot fail");
-            }
-        }
-    }
+/// Appends a string in double quotes, with escapes.
+fn push_quoted(out: &mut String, text: &str) {
     out.push('"');
-    out
+    push_escaped(out, text, quote::is_plain, |out, c| match c {
+        '"' => out.push_str("\\\""),
+        '\\' => out.push_str("\\\\"),
+        '\n' => out.push_str("\\n"),
+        '\t' => out.push_str("\\t"),
+        '\r' => out.push_str("\\r"),
+        c if is_printable(c) => out.push(c),
+        c => {
+            let code = u32::from(c);
+            let escaped = match code {
+                0..=0xff => write!(out, "\\x{code:02x}"),
+                0x100..=0xffff => write!(out, "\\u{code:04x}"),
+                _ => write!(out, "\\U{code:08x}"),
+            };
+            escaped.expect("writing to a String cannot fail");
+        }
+    });
+    out.push('"');
 }

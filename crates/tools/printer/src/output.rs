@@ -6,25 +6,25 @@ use api::{
 };
 use client::watch::WatchResponse;
 
-pub(crate) struct Health {
-    pub(crate) endpoint: String,
+pub struct Health {
+    pub endpoint: String,
     /// The duration of the health check's read.
-    pub(crate) took: String,
+    pub took: String,
     /// Why it is unhealthy. Empty if it is healthy.
-    pub(crate) error: String,
+    pub error: String,
 }
 
 /// The response of one endpoint.
-pub(crate) struct Reply<T> {
-    pub(crate) endpoint: String,
-    pub(crate) response: T,
+pub struct Reply<T> {
+    pub endpoint: String,
+    pub response: T,
 }
 
-pub(crate) type Status = Reply<pb::StatusResponse>;
+pub type Status = Reply<pb::StatusResponse>;
 pub(crate) type Hash = Reply<pb::HashKvResponse>;
 
 /// Everything that a command can print with `--write-out`.
-pub(crate) enum Output<'a> {
+pub enum Output<'a> {
     Get(&'a pb::RangeResponse),
     Put(&'a pb::PutResponse),
     Del(&'a pb::DeleteRangeResponse),
@@ -83,6 +83,6 @@ pub(crate) enum Output<'a> {
 }
 
 /// Decodes a key-value pair of a response. A malformed one, which no server sends, prints as empty.
-pub(super) fn decoded(kv: &RawKeyValue) -> KeyValue {
+pub(crate) fn decoded(kv: &RawKeyValue) -> KeyValue {
     kv.decode().unwrap_or_default()
 }

@@ -21,7 +21,7 @@ use go_text::{
 /// A value of a record. Tables and text show its unit. JSON has plain numbers, and times as
 /// strings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Value {
+pub enum Value {
     Text(String),
     Number(u64),
     /// A member or cluster ID.
@@ -37,14 +37,14 @@ pub(crate) enum Value {
 
 /// Named values in the order of printing. The names are those of the JSON format.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Record {
+pub struct Record {
     /// The values that all formats show.
-    pub(crate) columns: Vec<(&'static str, Value)>,
+    pub columns: Vec<(&'static str, Value)>,
     /// The values that only the JSON and fields formats show.
-    pub(crate) details: Vec<(&'static str, Value)>,
+    pub details: Vec<(&'static str, Value)>,
 }
 
-pub(crate) enum Records<'a> {
+pub enum Records<'a> {
     List(&'a [Record]),
     /// A list, and the text that replaces it in the simple format.
     WithText(&'a [Record], &'a str),
@@ -53,13 +53,13 @@ pub(crate) enum Records<'a> {
 }
 
 impl Records<'_> {
-    pub(crate) fn print(&self, format: Format) -> Outcome {
+    pub fn print(&self, format: Format) -> Outcome {
         let mut out = BufWriter::new(stdout().lock());
         out.write_all(self.text(format)?.as_bytes())?;
         Ok(out.flush()?)
     }
 
-    pub(super) fn text(&self, format: Format) -> Result<String, go_flags::exit::Failure> {
+    pub(crate) fn text(&self, format: Format) -> Result<String, go_flags::exit::Failure> {
         let list = match self {
             Records::List(list) | Records::WithText(list, _) => *list,
             Records::One(record, _) => std::slice::from_ref(*record),
@@ -91,7 +91,7 @@ impl Records<'_> {
 }
 
 impl Record {
-    pub(crate) fn headings(&self) -> Vec<String> {
+    pub fn headings(&self) -> Vec<String> {
         self.columns.iter().map(|(name, _)| heading(name)).collect()
     }
 

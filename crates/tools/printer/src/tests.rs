@@ -9,7 +9,7 @@ use api::{
 use client::{error::Error, watch::WatchResponse};
 use go_flags::exit::Failure;
 
-use super::*;
+use crate::*;
 
 fn printed(output: &Output<'_>, format: Format, hex: bool) -> Result<String, Failure> {
     let mut out = Vec::new();

@@ -12,11 +12,11 @@ use go_flags::{
 };
 use prost::Message;
 
-use super::output::Output;
+use crate::output::Output;
 
-pub(super) fn print(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
+pub(crate) fn print(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
     let bytes = match output {
-        Output::Get(r) => r.encode_to_vec(),
+        Output::Get(r) => return range(r, out),
         Output::Put(r) => r.encode_to_vec(),
         Output::Del(r) => r.encode_to_vec(),
         Output::Txn(r) => r.encode_to_vec(),
@@ -55,6 +55,19 @@ pub(super) fn print(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
     };
     out.write_all(&bytes)?;
     Ok(())
+}
+
+/// Encodes one key-value at a time, so that no copy of a large response is made.
+fn range(response: &pb::RangeResponse, out: &mut dyn Write) -> Outcome {
+    let pb::RangeResponse { header, ref kvs, more, count } = *response;
+    let mut bytes = pb::RangeResponse { header, ..Default::default() }.encode_to_vec();
+    for kv in kvs {
+        prost::encoding::message::encode(pb::RangeResponse::KVS, kv, &mut bytes);
+        out.write_all(&bytes)?;
+        bytes.clear();
+    }
+    bytes.extend(pb::RangeResponse { more, count, ..Default::default() }.encode_to_vec());
+    Ok(out.write_all(&bytes)?)
 }
 
 fn header(header: Option<pb::ResponseHeader>) -> Vec<u8> {

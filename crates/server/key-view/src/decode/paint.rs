@@ -58,6 +58,15 @@ impl Paint {
         self.sgr("36", text)
     }
 
+    /// Appends the name of a field, which `push` writes, and colours it.
+    pub(super) fn push_name(self, out: &mut String, push: impl FnOnce(&mut String)) {
+        let start = out.len();
+        push(out);
+        if self.on {
+            out.replace_range(start.., &self.name(&out[start..]));
+        }
+    }
+
     pub fn prefix(self, text: &str) -> String {
         self.sgr("1;34", text)
     }

@@ -11,17 +11,19 @@ use client::watch::WatchResponse;
 use go_flags::exit::Outcome;
 use go_text::json::{self, Object};
 
-use super::output::{Output, decoded};
+use crate::output::{Output, decoded};
 
-pub(super) struct Json {
+pub(crate) struct Json {
     /// Whether member and cluster IDs are hexadecimal strings in the output of `member`.
-    pub(super) hex: bool,
+    pub(crate) hex: bool,
 }
 
 type Header = Option<pb::ResponseHeader>;
+/// Prints the text so far and empties it, so that a long list is not held in memory.
+type Drain<'a> = &'a mut dyn FnMut(&mut String);
 
 impl Json {
-    pub(super) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> Outcome {
+    pub(crate) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> Outcome {
         let mut text = String::new();
         match output {
             Output::EndpointHealth(list) => json::array(&mut text, *list, |out, health| {
@@ -51,19 +53,29 @@ impl Json {
                     });
                 });
             }),
-            output => json::object(&mut text, |o| self.object(o, output)),
+            output => {
+                let mut written = Ok(());
+                let mut drain = |text: &mut String| {
+                    if written.is_ok() {
+                        written = out.write_all(text.as_bytes());
+                    }
+                    text.clear();
+                };
+                json::object(&mut text, |o| self.object(o, output, &mut drain));
+                written?;
+            }
         }
         text.push('\n');
         out.write_all(text.as_bytes())?;
         Ok(())
     }
 
-    fn object(&self, o: &mut Object<'_>, output: &Output<'_>) {
+    fn object(&self, o: &mut Object<'_>, output: &Output<'_>, drain: Drain<'_>) {
         match output {
-            Output::Get(r) => range(o, r),
+            Output::Get(r) => range(o, r, drain),
             Output::Put(r) => put(o, r),
-            Output::Del(r) => del(o, r),
-            Output::Txn(r) => txn(o, r),
+            Output::Del(r) => del(o, r, drain),
+            Output::Txn(r) => txn(o, r, drain),
             Output::Watch(r) => watch(o, r),
             Output::Grant(r) => {
                 header_members(o, r.header);
@@ -208,13 +220,16 @@ fn kv(o: &mut Object<'_>, raw: &RawKeyValue) {
     o.number("lease", kv.lease);
 }
 
-fn kvs(o: &mut Object<'_>, name: &str, list: &[RawKeyValue]) {
-    o.list(name, list, |out, one| json::object(out, |o| kv(o, one)));
+fn kvs(o: &mut Object<'_>, name: &str, list: &[RawKeyValue], drain: Drain<'_>) {
+    o.list(name, list, |out, one| {
+        json::object(out, |o| kv(o, one));
+        drain(out);
+    });
 }
 
-fn range(o: &mut Object<'_>, r: &pb::RangeResponse) {
+fn range(o: &mut Object<'_>, r: &pb::RangeResponse, drain: Drain<'_>) {
     header(o, r.header);
-    kvs(o, "kvs", &r.kvs);
+    kvs(o, "kvs", &r.kvs, drain);
     o.flag("more", r.more);
     o.number("count", r.count);
 }
@@ -226,28 +241,28 @@ fn put(o: &mut Object<'_>, r: &pb::PutResponse) {
     }
 }
 
-fn del(o: &mut Object<'_>, r: &pb::DeleteRangeResponse) {
+fn del(o: &mut Object<'_>, r: &pb::DeleteRangeResponse, drain: Drain<'_>) {
     header(o, r.header);
     o.number("deleted", r.deleted);
-    kvs(o, "prev_kvs", &r.prev_kvs);
+    kvs(o, "prev_kvs", &r.prev_kvs, drain);
 }
 
-fn txn(o: &mut Object<'_>, r: &pb::TxnResponse) {
+fn txn(o: &mut Object<'_>, r: &pb::TxnResponse, drain: Drain<'_>) {
     header(o, r.header);
     o.flag("succeeded", r.succeeded);
     o.list("responses", &r.responses, |out, op| {
-        json::object(out, |o| o.object("Response", |o| op_response(o, op)));
+        json::object(out, |o| o.object("Response", |o| op_response(o, op, drain)));
     });
 }
 
-fn op_response(o: &mut Object<'_>, op: &pb::ResponseOp) {
+fn op_response(o: &mut Object<'_>, op: &pb::ResponseOp, drain: Drain<'_>) {
     match &op.response {
-        Some(Response::ResponseRange(r)) => o.object("response_range", |o| range(o, r)),
+        Some(Response::ResponseRange(r)) => o.object("response_range", |o| range(o, r, drain)),
         Some(Response::ResponsePut(r)) => o.object("response_put", |o| put(o, r)),
         Some(Response::ResponseDeleteRange(r)) => {
-            o.object("response_delete_range", |o| del(o, r));
+            o.object("response_delete_range", |o| del(o, r, drain));
         }
-        Some(Response::ResponseTxn(r)) => o.object("response_txn", |o| txn(o, r)),
+        Some(Response::ResponseTxn(r)) => o.object("response_txn", |o| txn(o, r, drain)),
         None => {}
     }
 }

@@ -21,6 +21,7 @@ mod yaml;
 
 use api::kv::KeyValue;
 use go_text::quote::quote;
+use memchr::memmem;
 
 use node::Node;
 use paint::Paint;
@@ -82,6 +83,16 @@ pub fn decode(value: &[u8], show: Show) -> Decoded {
             opaque(format!("cannot decompress Kubernetes value of {} bytes: {why}", value.len()))
         }
     }
+}
+
+/// Returns whether a value is a Kubernetes object in any encoding, including an encrypted one.
+pub fn is_kubernetes(value: &[u8]) -> bool {
+    // Other JSON need not be parsed. The name of the member could only be hidden by an escape.
+    let contains = |part: &str| memmem::find(value, part.as_bytes()).is_some();
+    if value.starts_with(b"{") && !contains("apiVersion") && !contains("\\u") {
+        return false;
+    }
+    matches!(decode(value, Show::default()).form(), Form::Kubernetes | Form::Opaque)
 }
 
 /// Describes a value without showing it.
@@ -200,7 +211,7 @@ impl Decoded {
             out.push('\n');
         }
         match &self.body {
-            Body::Tree(node) => out.push_str(&yaml::write(node, paint)),
+            Body::Tree(node) => yaml::write(&mut out, node, paint),
             Body::Text(text) => out.push_str(text),
             Body::Bytes(bytes) => out.push_str(&quote(bytes)),
         }

@@ -1,8 +1,8 @@
 //! Parses and formats JSON, preserving the order of object members.
 
-use std::fmt::{self, Write};
+use std::fmt;
 
-use go_text::{json::text, quote::is_printable};
+use go_text::json::{Escapes, string};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::{node::Node, paint::Paint};
@@ -40,7 +40,7 @@ fn value(out: &mut String, node: &Node, paint: Paint, indent: Option<usize>) {
         Node::Uint(value) => out.push_str(&value.to_string()),
         Node::Float(value) if !value.is_finite() => out.push_str("null"),
         Node::Float(value) => out.push_str(&format!("{value:?}")),
-        Node::Text(value) => out.push_str(&literal(value)),
+        Node::Text(value) => string(out, value, Escapes::TERMINAL),
         Node::List(list) => {
             let items = list.iter().map(|item| (None, item));
             brackets(out, ['[', ']'], items, paint, indent);
@@ -68,7 +68,7 @@ fn brackets<'a>(
         }
         new_line(out, inner);
         if let Some(name) = name {
-            out.push_str(&paint.name(&literal(name)));
+            paint.push_name(out, |out| string(out, name, Escapes::TERMINAL));
             out.push_str(if indent.is_some() { ": " } else { ":" });
         }
         value(out, item, paint, inner);
@@ -84,23 +84,6 @@ fn new_line(out: &mut String, indent: Option<usize>) {
         out.push('\n');
         out.extend(std::iter::repeat_n(' ', indent));
     }
-}
-
-/// Quotes a string. Unprintable characters are escaped too, so that it is safe for a terminal.
-fn literal(value: &str) -> String {
-    let mut quoted = String::new();
-    text(&mut quoted, value);
-    let mut out = String::with_capacity(quoted.len());
-    for c in quoted.chars() {
-        if is_printable(c) {
-            out.push(c);
-            continue;
-        }
-        for unit in c.encode_utf16(&mut [0; 2]) {
-            write!(out, "\\u{unit:04x}").expect("writing to a String cannot fail");
-        }
-    }
-    out
 }
 
 impl<'de> Deserialize<'de> for Node {

@@ -10,12 +10,32 @@ use api::{
 use bytes::Bytes;
 use client::{client::Client, error::Error};
 
+use crate::values::{PageSize, RESPONSE_BYTES_MAX};
+
+/// The most values in one request. A server may read all of them before the response is refused.
+const VALUES_MAX: i64 = 256;
+
 /// A source of range reads: a cluster, the console's own member, or a test double.
 pub trait Read {
     fn range(
         &self,
         request: RangeRequest,
     ) -> impl Future<Output = Result<RangeResponse, Error>> + Send;
+
+    /// Like [`Read::range`], but may refuse a response of more than `_bytes` as
+    /// [too large](Error::is_too_large).
+    fn range_within(
+        &self,
+        request: RangeRequest,
+        _bytes: usize,
+    ) -> impl Future<Output = Result<RangeResponse, Error>> + Send {
+        self.range(request)
+    }
+
+    /// Returns the revision of a request that names none, or 0 if that is the current one.
+    fn revision(&self) -> i64 {
+        0
+    }
 }
 
 /// The key space of a cluster, at the current or a past revision.
@@ -39,6 +59,18 @@ impl Read for Keyspace {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let revision = if request.revision == 0 { self.revision } else { request.revision };
         self.call().range(RangeRequest { revision, ..request }).await
+    }
+
+    async fn range_within(
+        &self,
+        request: RangeRequest,
+        bytes: usize,
+    ) -> Result<RangeResponse, Error> {
+        Keyspace { client: self.client.with_response_limit(bytes), ..*self }.range(request).await
+    }
+
+    fn revision(&self) -> i64 {
+        self.revision
     }
 }
 
@@ -67,13 +99,16 @@ pub struct Pages<'a, R> {
     end: Bytes,
     revision: i64,
     done: bool,
+    size: PageSize,
 }
 
 impl<'a, R: Read> Pages<'a, R> {
-    /// With revision 0, the first page determines the revision.
+    /// With revision 0, the reader or else the first page determines the revision.
     pub fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Pages<'a, R> {
+        // The header of a page has the current revision, even if an earlier one was read.
+        let revision = if revision == 0 { reader.revision() } else { revision };
         let (from, end) = range_of(prefix);
-        Pages { reader, from, end, revision, done: false }
+        Pages { reader, from, end, revision, done: false, size: PageSize::new(VALUES_MAX) }
     }
 
     /// Returns up to `limit` further keys, or none at the end.
@@ -81,24 +116,53 @@ impl<'a, R: Read> Pages<'a, R> {
         if self.done {
             return Ok(Vec::new());
         }
-        let request = RangeRequest {
+        let page = self.reader.range(self.request(limit, content)).await?;
+        self.take(&page)
+    }
+
+    /// Returns further keys with their values, or none at the end. Unless the page has only one
+    /// key, it has at most [`RESPONSE_BYTES_MAX`].
+    pub async fn next_values(&mut self) -> Result<Vec<KeyValue>, Error> {
+        while !self.done {
+            let request = self.request(self.size.keys(), Content::Values);
+            let bytes = if request.limit == 1 { usize::MAX } else { RESPONSE_BYTES_MAX };
+            match self.reader.range_within(request, bytes).await {
+                Err(error) if error.is_too_large() && self.size.keys() > 1 => self.size.restart(),
+                page => return self.take(&page?).inspect(|kvs| self.size.adapt(kvs)),
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    fn request(&self, limit: i64, content: Content) -> RangeRequest {
+        RangeRequest {
             key: self.from.clone(),
             range_end: self.end.clone(),
             limit,
             revision: self.revision,
             keys_only: content == Content::Keys,
             ..RangeRequest::default()
-        };
-        let page = self.reader.range(request).await?;
+        }
+    }
+
+    /// Decodes a page, and moves behind it.
+    fn take(&mut self, page: &RangeResponse) -> Result<Vec<KeyValue>, Error> {
         if self.revision == 0 {
             self.revision = page.header.unwrap_or_default().revision;
         }
-        let kvs = decoded(&page)?;
-        self.done = !page.more;
+        let kvs = decoded(page)?;
+        self.done = !page.more || kvs.is_empty();
         if let Some(last) = kvs.last() {
             self.from = [&last.key[..], &[0]].concat().into();
         }
         Ok(kvs)
+    }
+
+    /// Continues with the keys from `first` to `last`, instead of those of the prefix.
+    pub(crate) fn select(&mut self, first: &Bytes, last: &[u8]) {
+        self.from = first.clone();
+        self.end = [last, &[0]].concat().into();
+        self.done = false;
     }
 
     /// Continues after a key that was read elsewhere. `done` marks the end of the range.

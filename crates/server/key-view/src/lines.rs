@@ -1,13 +1,13 @@
-//! Prints line-by-line diffs of decoded values.
+//! Compares, prints and searches the lines of decoded values.
 
 use std::io::{self, Write};
 
-use inspect::key_view::{
+use crate::{
     decode::{Show, Style, decode, paint::Paint},
     diff::{ChangeTag, hunks},
 };
 
-pub(crate) fn changed(
+pub fn changed(
     before: &[u8],
     after: &[u8],
     show: Show,
@@ -27,14 +27,14 @@ pub(crate) fn changed(
             writeln!(out, "  {}", paint.faint("..."))?;
         }
         for change in hunk {
-            line(change.tag, &change.text, paint, out)?;
+            line(change.tag, change.text, paint, out)?;
         }
     }
     Ok(())
 }
 
 /// Prints every line of a value with the marker for `tag`.
-pub(super) fn whole(
+pub fn whole(
     value: &[u8],
     tag: ChangeTag,
     show: Show,
@@ -44,13 +44,28 @@ pub(super) fn whole(
     text(value, show).lines().try_for_each(|text| line(tag, text, paint, out))
 }
 
-fn line(tag: ChangeTag, text: &str, paint: Paint, out: &mut dyn Write) -> io::Result<()> {
-    let line = match tag {
-        ChangeTag::Equal => format!("    {text}"),
-        ChangeTag::Delete => paint.removed(&format!("  - {text}")),
-        ChangeTag::Insert => paint.added(&format!("  + {text}")),
+/// Returns the lines that contain `wanted`. With `fold`, they are compared in lower case.
+pub fn containing<'a>(text: &'a str, wanted: &str, fold: bool) -> Vec<&'a str> {
+    let contains = |line: &&str| match fold {
+        true => line.to_lowercase().contains(wanted),
+        false => line.contains(wanted),
     };
-    writeln!(out, "{}", line.trim_end())
+    text.lines().filter(contains).collect()
+}
+
+fn line(tag: ChangeTag, text: &str, paint: Paint, out: &mut dyn Write) -> io::Result<()> {
+    let (marker, colour): (_, fn(Paint, &str) -> String) = match tag {
+        ChangeTag::Equal => ("    ", |_, line| line.trim_end().to_owned()),
+        ChangeTag::Delete => ("  - ", Paint::removed),
+        ChangeTag::Insert => ("  + ", Paint::added),
+    };
+    if paint != Paint::OFF {
+        return writeln!(out, "{}", colour(paint, &[marker, text].concat()));
+    }
+    let text = text.trim_end();
+    out.write_all(if text.is_empty() { marker.trim_end() } else { marker }.as_bytes())?;
+    out.write_all(text.as_bytes())?;
+    out.write_all(b"\n")
 }
 
 fn text(value: &[u8], show: Show) -> String {

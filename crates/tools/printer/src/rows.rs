@@ -9,9 +9,9 @@ use go_flags::{
 };
 use go_text::size;
 
-use super::output::{Hash, Health, Output, Status};
+use crate::output::{Hash, Health, Output, Status};
 
-pub(super) fn member(member: &pb::Member) -> Vec<String> {
+pub(crate) fn member(member: &pb::Member) -> Vec<String> {
     vec![
         format!("{:x}", member.id),
         if member.name.is_empty() { "unstarted" } else { "started" }.to_owned(),
@@ -45,7 +45,7 @@ const STATUS_HEADINGS: [&str; 16] = [
     "DOWNGRADE ENABLED",
 ];
 
-pub(super) fn status(status: &Status) -> Vec<String> {
+pub(crate) fn status(status: &Status) -> Vec<String> {
     let response = &status.response;
     let member = response.header.map_or(0, |header| header.member_id);
     let size = |bytes: i64| size::bytes(bytes.cast_unsigned());
@@ -73,12 +73,12 @@ pub(super) fn status(status: &Status) -> Vec<String> {
     ]
 }
 
-pub(super) fn hash(Hash { endpoint, response }: &Hash) -> Vec<String> {
+pub(crate) fn hash(Hash { endpoint, response }: &Hash) -> Vec<String> {
     vec![endpoint.clone(), response.hash.to_string(), response.hash_revision.to_string()]
 }
 
 /// Prints the table format. It supports only member lists and endpoints.
-pub(super) fn print_table(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
+pub(crate) fn print_table(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
     let (headings, rows): (&[&str], Vec<_>) = match output {
         Output::MemberList(response) => (
             &["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"],

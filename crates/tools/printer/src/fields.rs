@@ -9,17 +9,17 @@ use api::{
 use go_flags::{exit::Outcome, format::Format};
 use go_text::quote::quote;
 
-use super::output::{Hash, Health, Output, Status, decoded};
+use crate::output::{Hash, Health, Output, Status, decoded};
 
-pub(super) struct Fields {
+pub(crate) struct Fields {
     /// Whether IDs are printed in hexadecimal.
-    pub(super) hex: bool,
+    pub(crate) hex: bool,
 }
 
 type Header = Option<pb::ResponseHeader>;
 
 impl Fields {
-    pub(super) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> Outcome {
+    pub(crate) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> Outcome {
         match output {
             Output::Get(response) => self.get(response, out)?,
             Output::Put(response) => self.put(response, out)?,
