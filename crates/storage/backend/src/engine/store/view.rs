@@ -1,6 +1,6 @@
 //! Implements [`ReadTx`] on an LMDB read transaction.
 
-use std::{borrow::Cow, sync::atomic::Ordering};
+use std::{borrow::Cow, ops::ControlFlow, sync::atomic::Ordering};
 
 use api::ids::Revision;
 
@@ -13,10 +13,19 @@ use super::{
 };
 use crate::{
     Bucket, Compressed, Error, KEY_BYTES_MAX, Provenance, ReadTx, Stored, StoredValues, Visit,
+    VisitLengths,
     backend::start_of,
     engine::{lz4, seal::Encoding},
     schema::key::RevisionKey,
 };
+
+/// A row that a scan has reached.
+enum Scanned<'r> {
+    /// The verified value of a row with a long key.
+    Value(&'r [u8]),
+    /// A row as it is stored, which has not been verified.
+    Sealed(&'r [u8]),
+}
 
 impl ReadTx for LmdbRead {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
@@ -40,6 +49,13 @@ impl ReadTx for LmdbRead {
 
     fn scan_few(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         self.scan_with(Ahead::new(None), bucket, from, visit)
+    }
+
+    fn scan_lengths(&self, bucket: Bucket, visit: &mut VisitLengths<'_>) -> Result<(), Error> {
+        self.scan_rows(self.ahead(bucket as usize), bucket, b"", |key, row| match row {
+            Scanned::Value(value) => Ok(visit(key, value.len())),
+            Scanned::Sealed(row) => Ok(visit(key, self.length_of(bucket, key, row)?)),
+        })
     }
 
     fn scan_revisions(
@@ -154,12 +170,39 @@ impl LmdbRead {
         }
     }
 
+    /// Verifies a row, and returns the length of its value. Only pieces are decompressed for that.
+    fn length_of(&self, bucket: Bucket, key: &[u8], row: &[u8]) -> Result<usize, Error> {
+        if !self.plain.has(bucket, key)
+            && let Some((value, encoding)) = self.file.seals.open_encoded(bucket, key, row)
+        {
+            let length = match encoding {
+                Encoding::Plain => Some(value.len()),
+                Encoding::Compressed => lz4::length(value),
+            };
+            return length.ok_or_else(|| self.corrupt_row(bucket, key));
+        }
+        Ok(self.open(bucket, key, row)?.len())
+    }
+
     fn scan_with(
+        &self,
+        ahead: Ahead<'_>,
+        bucket: Bucket,
+        from: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        self.scan_rows(ahead, bucket, from, |key, row| match row {
+            Scanned::Value(value) => Ok(visit(key, value)),
+            Scanned::Sealed(row) => self.lend((bucket, key, row), |value| visit(key, value)),
+        })
+    }
+
+    fn scan_rows(
         &self,
         mut ahead: Ahead<'_>,
         bucket: Bucket,
         from: &[u8],
-        visit: &mut Visit<'_>,
+        mut visit: impl FnMut(&[u8], Scanned<'_>) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
         let mut pieces = self.ahead(PIECES);
         let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
@@ -184,17 +227,17 @@ impl LmdbRead {
 
             while let Some((key, value)) = long.peek().copied().filter(|(long, _)| *long < key) {
                 long.next();
-                if visit(key, value).is_break() {
+                if visit(key, Scanned::Value(value))?.is_break() {
                     return Ok(());
                 }
             }
-            if self.lend((bucket, key, row), |value| visit(key, value))?.is_break() {
+            if visit(key, Scanned::Sealed(row))?.is_break() {
                 return Ok(());
             }
         }
 
         for (key, value) in long {
-            if visit(key, value).is_break() {
+            if visit(key, Scanned::Value(value))?.is_break() {
                 break;
             }
         }

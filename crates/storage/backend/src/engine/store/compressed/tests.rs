@@ -143,6 +143,7 @@ fn a_changed_byte_of_a_compressed_row_is_detected() {
             changed[at] ^= 1;
             file.write(|txn| rows.put(txn, &key, &changed)).unwrap();
             assert!(store.read().unwrap().get(Bucket::Key, &key).unwrap_err().is_corruption());
+            assert!(DbSnapshot::plan(&*store.read().unwrap()).is_err_and(|it| it.is_corruption()));
             let revisions = [Revision { main, sub: 0 }; 3];
             let is_corrupt =
                 |value: Result<_, crate::Error>| value.is_err_and(|it| it.is_corruption());
