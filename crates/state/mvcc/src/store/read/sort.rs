@@ -5,7 +5,11 @@
 //! keeps the place at which they differ and the next few bytes. Those decide most of the order. The
 //! keys whose order they leave open are sorted again in the same way.
 
-use std::{cmp::Ordering, ops::ControlFlow};
+use std::{
+    cmp::Ordering,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    ops::ControlFlow,
+};
 
 use bytes::Bytes;
 
@@ -76,6 +80,14 @@ impl Rank {
     }
 }
 
+/// Returns a position that has no relation to the order of the keys or their values. With a fixed
+/// one, there would be orders in which each round settles little more than its pivot.
+fn draw(keys: &[Chosen]) -> usize {
+    let mut hasher = DefaultHasher::new();
+    keys.iter().for_each(|chosen| (chosen.version.main, chosen.version.sub).hash(&mut hasher));
+    (hasher.finish() % keys.len() as u64) as usize
+}
+
 /// Returns the length of the common prefix.
 fn shared_bytes(one: &[u8], other: &[u8]) -> usize {
     let blocks = one.as_chunks::<32>().0.iter().zip(other.as_chunks::<32>().0);
@@ -117,9 +129,9 @@ impl ByValue<'_> {
         keys: &mut [Chosen],
         meter: &mut Meter,
     ) -> Result<Vec<(Rank, usize)>, Stop> {
-        let middle = keys.len() / 2;
+        let drawn = draw(keys);
         let mut pivot = Bytes::new();
-        self.each_value(&mut keys[middle..=middle], meter, |value| pivot = value)?;
+        self.each_value(&mut keys[drawn..=drawn], meter, |value| pivot = value)?;
 
         let mut ranks = Vec::with_capacity(keys.len());
         self.each_value(keys, meter, |value| ranks.push((Rank::of(&value, &pivot), ranks.len())))?;
@@ -188,6 +200,38 @@ mod tests {
     use super::*;
     use crate::Store;
 
+    fn key(number: usize) -> Bytes {
+        format!("{number:03}").into()
+    }
+
+    fn store_with(kvs: &[(Bytes, Bytes)]) -> Store {
+        let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
+        let mut ops = Vec::new();
+        let mut txn = store.write(&mut ops);
+        for (key, value) in kvs {
+            let _ = txn.put(key.clone(), value.clone(), LeaseId(0));
+        }
+        let _ = txn.end();
+        store
+    }
+
+    #[test]
+    fn values_that_begin_with_each_other_are_read_a_few_times_in_any_order() {
+        for shortest in [0, 200, 400] {
+            let value =
+                |number: usize| Bytes::from(vec![7; RANK_BYTES * number.abs_diff(shortest)]);
+            let kvs = Vec::from_iter((0..400).map(|number| (key(number), value(number))));
+            let all = RangeQuery::new(KeyRange::From(key(0)));
+            let query = RangeQuery { target: SortTarget::Value, order: SortOrder::Ascend, ..all };
+
+            // A trial counts every value that is read.
+            let mut meter = Meter::trial(usize::MAX, usize::MAX);
+            store_with(&kvs).range_within(&query, &mut meter).unwrap().unwrap();
+            let reads = meter.bytes / kvs.iter().map(|(_, value)| value.len()).sum::<usize>();
+            assert!((2..20).contains(&reads), "{reads} reads with {shortest}");
+        }
+    }
+
     /// Generates values that share long prefixes, begin with each other, or differ only in zeros.
     fn value() -> impl Strategy<Value = Vec<u8>> {
         let run = (0..2_u8, prop_oneof![0..3_usize, 30..35_usize]);
@@ -201,15 +245,8 @@ mod tests {
             descends: bool,
             limit in 0..20_usize,
         ) {
-            let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
-            let key = |number: usize| Bytes::from(format!("{number:02}"));
             let mut expected = Vec::from_iter((0..).map(key).zip(values.into_iter().map(Bytes::from)));
-            let mut ops = Vec::new();
-            let mut txn = store.write(&mut ops);
-            for (key, value) in expected.clone() {
-                let _ = txn.put(key, value, LeaseId(0));
-            }
-            let _ = txn.end();
+            let store = store_with(&expected);
 
             expected.sort_by(|a, b| if descends { b.1.cmp(&a.1) } else { a.1.cmp(&b.1) });
             expected.truncate(if limit == 0 { usize::MAX } else { limit });
