@@ -10,6 +10,7 @@ use std::{
     collections::VecDeque,
     num::NonZero,
     sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -32,9 +33,11 @@ const SCANNED_BYTES: usize = 16 << 20;
 const REVIEW_BYTES: usize = 8 << 20;
 const REVIEW_EVENTS: usize = 64;
 /// Asking the kernel about a row takes longer than reading it. So once this many rows in succession
-/// of a file that fits were in memory, only every [`SAMPLE`]th read asks.
+/// of a file that fits were in memory, a thread asks only at every [`SAMPLE`]th read, and when its
+/// last answer is older than [`ANSWER_LIFETIME`].
 const HITS_TRUSTED: usize = 50_000;
 const SAMPLE: u8 = 64;
+const ANSWER_LIFETIME: Duration = Duration::from_millis(250);
 /// A file up to this size is also trusted if all of it is in memory, which one call finds out.
 const WHOLE_BYTES_MAX: usize = 1 << 30;
 
@@ -76,12 +79,21 @@ impl Cache {
     }
 
     /// Whether a read should find out if its rows are in memory.
-    pub(super) fn is_in_doubt(&self) -> bool {
-        thread_local!(static READS: Cell<u8> = const { Cell::new(0) });
+    pub(super) fn is_in_doubt(&self, now: impl FnOnce() -> Instant) -> bool {
+        // The reads since this thread last asked, and when that was.
+        thread_local!(static ASKED: Cell<Option<(u8, Instant)>> = const { Cell::new(None) });
         if self.is_exceeded() || self.assumed_bytes.is_some() {
             return self.is_exceeded();
         }
-        self.hits.load(Relaxed) < HITS_TRUSTED || READS.replace((READS.get() + 1) % SAMPLE) == 0
+        if self.hits.load(Relaxed) < HITS_TRUSTED {
+            return true;
+        }
+
+        let now = now();
+        let valid =
+            ASKED.get().filter(|(reads, at)| *reads < SAMPLE && now < *at + ANSWER_LIFETIME);
+        ASKED.set(Some(valid.map_or((1, now), |(reads, at)| (reads + 1, at))));
+        valid.is_none()
     }
 
     pub(super) fn count_hits(&self, rows: usize) {

@@ -1,6 +1,6 @@
 //! Finds out whether single rows are in memory, and loads many of them at once.
 
-use std::{collections::BTreeMap, ops::Deref, sync::Arc};
+use std::{collections::BTreeMap, ops::Deref, sync::Arc, time::Instant};
 
 use api::ids::Revision;
 
@@ -21,7 +21,7 @@ impl DataFile {
         self: &Arc<Self>,
         revisions: &mut dyn Iterator<Item = Revision>,
     ) -> Option<Revision> {
-        let first = self.cache.is_in_doubt().then(|| revisions.next())??;
+        let first = self.cache.is_in_doubt(Instant::now).then(|| revisions.next())??;
         let view = self.view().ok()?;
         let mut probe = Probe::new(&view, Bucket::Key)?;
         let mut hits = 0;

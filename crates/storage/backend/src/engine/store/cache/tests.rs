@@ -144,12 +144,16 @@ fn a_file_is_trusted_from_the_start_only_if_all_of_it_is_in_memory() {
     for_sizes(&VALUE_BYTES[..1], |value_bytes| {
         let (file, _, dir) = scattered(value_bytes);
         drop(file);
-        let doubts = || {
+        let start = Instant::now();
+        let doubts = |pause: Duration| {
             let file = DataFile::open(dir.path(), LmdbOptions::default()).unwrap();
-            (0..SAMPLE).filter(|_| file.cache.is_in_doubt()).count()
+            (0..SAMPLE)
+                .filter(|read| file.cache.is_in_doubt(|| start + pause * u32::from(*read + 1)))
+                .count()
         };
-        assert_eq!(doubts(), SAMPLE.into());
+        assert_eq!(doubts(Duration::ZERO), SAMPLE.into());
         fs::read(dir.path().join(crate::engine::DATA_NAME)).unwrap();
-        assert_eq!(doubts(), 1);
+        assert_eq!(doubts(Duration::ZERO), 1);
+        assert_eq!(doubts(ANSWER_LIFETIME), SAMPLE.into(), "rare reads always ask");
     });
 }
