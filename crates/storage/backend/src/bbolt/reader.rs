@@ -60,7 +60,12 @@ impl<'d> Reader<'d> {
 
         self.start = offset;
         self.buffer.resize(bytes, 0);
-        self.source.read_at(offset, &mut self.buffer).inspect_err(|_| self.buffer.clear())?;
+        if self.source.read_at(offset, &mut self.buffer).is_err() {
+            // The bad sector may be in the surplus, which nobody needs.
+            self.buffer.clear();
+            self.run = 0;
+            return self.source.read_at(offset, buf);
+        }
         buf.copy_from_slice(&self.buffer[..buf.len()]);
         Ok(())
     }
