@@ -314,7 +314,11 @@ impl Mirror {
         }
         let is_known = facts.is_corrupt || self.is_unreadable && facts.now_ms < self.retry_at_ms;
         if !is_known {
-            let read = backend.read().and_then(|view| DbSnapshot::plan(&*view).map(drop));
+            // Unlike a plain plan, this one decompresses every value.
+            let plan = |view: &dyn ReadTx| {
+                DbSnapshot::plan_observed(view, false, &mut |_, _, _| Ok(())).map(drop)
+            };
+            let read = backend.read().and_then(|view| plan(&*view));
             self.is_unreadable = read.is_err();
         }
         facts.is_corrupt || self.is_unreadable

@@ -13,13 +13,15 @@ const UNDECODABLE: Error =
 /// A row of the `key` bucket whose checksum has been verified.
 pub enum Stored<'a> {
     Plain(Cow<'a, [u8]>),
-    Compressed(Compressed<&'a [u8]>),
-    /// A long value, whose pieces have not been read or verified.
-    InPieces {
-        length: usize,
-        tx: &'a dyn ReadTx,
-        key: RevisionKey,
-    },
+    Compressed(Compressed<&'a [u8]>, Place<'a>),
+    /// The length of a long value, whose pieces have not been read or verified.
+    InPieces(usize, Place<'a>),
+}
+
+/// Where a value can be read again.
+pub struct Place<'a> {
+    pub(crate) tx: &'a dyn ReadTx,
+    pub(crate) key: RevisionKey,
 }
 
 impl Stored<'_> {
@@ -27,19 +29,23 @@ impl Stored<'_> {
     pub fn length(&self) -> usize {
         match self {
             Stored::Plain(value) => value.len(),
-            Stored::Compressed(value) => value.length,
-            Stored::InPieces { length, .. } => *length,
+            Stored::Compressed(value, _) => value.length,
+            Stored::InPieces(length, _) => *length,
         }
     }
 
     /// Returns the value, decompressed and reassembled if necessary.
     pub fn unpack(self) -> Result<Bytes, Error> {
-        let value = match self {
-            Stored::Plain(value) => Some(value),
-            Stored::Compressed(value) => lz4::decompress(value.bytes).map(Cow::Owned),
-            Stored::InPieces { tx, key, .. } => tx.get(Bucket::Key, &key)?,
+        let Place { tx, key } = match self {
+            Stored::Plain(value) => return Ok(to_bytes(value)),
+            Stored::Compressed(value, place) => match lz4::decompress(value.bytes) {
+                Some(value) => return Ok(value.into()),
+                // Reading it again records the corruption.
+                None => place,
+            },
+            Stored::InPieces(_, place) => place,
         };
-        value.map(to_bytes).ok_or(UNDECODABLE)
+        tx.get(Bucket::Key, &key)?.map(to_bytes).ok_or(UNDECODABLE)
     }
 }
 

@@ -243,7 +243,7 @@ impl Cursor {
         self.visit_ready(view, |found| {
             memory += SELECTED_KEY_BYTES + found.length();
             page.push(match found {
-                Found::InBackend(Stored::Compressed(value)) => Value::Compressed(value.copy()),
+                Found::InBackend(Stored::Compressed(value, _)) => Value::Compressed(value.copy()),
                 found => Value::Plain(found.into_raw()?),
             });
             Ok(stop_if(memory >= bytes))

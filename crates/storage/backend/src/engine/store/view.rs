@@ -17,6 +17,7 @@ use crate::{
     backend::start_of,
     engine::{lz4, seal::Encoding},
     schema::key::RevisionKey,
+    stored::Place,
 };
 
 /// A row that a scan has reached.
@@ -139,14 +140,14 @@ impl LmdbRead {
         }
 
         let seals = &self.file.seals;
+        let place = Place { tx: self, key };
         let stored = match seals.open_encoded(bucket, &key, row) {
             Some((value, Encoding::Plain)) => Some(Stored::Plain(Cow::Borrowed(value))),
-            Some((value, Encoding::Compressed)) => Compressed::new(value).map(Stored::Compressed),
-            None => Head::open(seals, bucket, &key, row).map(|head| Stored::InPieces {
-                length: head.value_bytes(),
-                tx: self,
-                key,
-            }),
+            Some((value, Encoding::Compressed)) => {
+                Compressed::new(value).map(|value| Stored::Compressed(value, place))
+            }
+            None => Head::open(seals, bucket, &key, row)
+                .map(|head| Stored::InPieces(head.value_bytes(), place)),
         };
         stored.map(Some).ok_or_else(|| self.corrupt_row(bucket, &key))
     }

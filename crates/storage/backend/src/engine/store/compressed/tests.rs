@@ -9,8 +9,8 @@ use sha2::{Digest as _, Sha256};
 use crate::{
     Backend, Bucket, Defragmented, Op, Stored,
     engine::{
-        LmdbBackend, LmdbOptions, limits::WHOLE_BYTES_MAX, store::format::FORMAT_KEY,
-        tests::revision as key,
+        LmdbBackend, LmdbOptions, limits::WHOLE_BYTES_MAX, seal::Encoding,
+        store::format::FORMAT_KEY, tests::revision as key,
     },
     hash_all,
     mem::MemBackend,
@@ -91,8 +91,8 @@ fn values_that_are_left_compressed_decompress_to_what_was_stored() {
         let value = op.value().unwrap();
         let stored = values.next().unwrap().unwrap();
         assert_eq!(stored.length(), value.len());
-        assert_eq!(matches!(stored, Stored::Compressed(_)), is_compressed);
-        if let Stored::Compressed(compressed) = &stored {
+        assert_eq!(matches!(stored, Stored::Compressed(..)), is_compressed);
+        if let Stored::Compressed(compressed, _) = &stored {
             let mut out = bytes::BytesMut::from("before");
             compressed.copy().append_to(&mut out).unwrap();
             assert!(out == [&b"before"[..], value].concat());
@@ -203,4 +203,21 @@ fn deleting_a_row_with_a_flipped_bit_subtracts_its_logical_size() {
             assert_eq!(store.size().unwrap().logical, 0, "byte {at} of {row:?}");
         }
     }
+}
+
+#[test]
+fn a_row_with_a_valid_checksum_that_does_not_decompress_is_recorded() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), true);
+    store.commit(&[put(1, 1000, 1)]).unwrap();
+    let file = store.file();
+    let mut row = Vec::new();
+    let wrong = (&[100, 0, 0, 0, 0xff][..], Encoding::Compressed);
+    file.seals.seal_encoded(Bucket::Key, &key(1), wrong, &mut row);
+    file.write(|txn| file.buckets(0)[Bucket::Key as usize].put(txn, &key(1), &row)).unwrap();
+
+    let view = store.read().unwrap();
+    let stored = view.values(&[Revision { main: 1, sub: 0 }]).next().unwrap().unwrap().unwrap();
+    assert!(stored.unpack().unwrap_err().is_corruption());
+    assert_eq!(store.take_corrupt_rows().len(), 1);
 }
