@@ -123,6 +123,10 @@ impl Peer {
         self.pipe.status.active_since()
     }
 
+    pub(crate) fn status(&self) -> Arc<Status> {
+        self.pipe.status.clone()
+    }
+
     /// Drops all messages in both directions while set.
     pub(crate) fn pause(&self, paused: bool) {
         self.paused.store(paused, Relaxed);

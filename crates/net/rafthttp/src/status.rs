@@ -11,6 +11,7 @@ use std::{
 
 use api::ids::MemberId;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::{last_errors::LastError, stats::PeerStats};
 
@@ -20,6 +21,8 @@ pub(crate) struct Status {
     id: MemberId,
     stats: Arc<PeerStats>,
     active_since: Mutex<Option<Instant>>,
+    /// Notifies one task that the peer has become active, even if that waits only later.
+    pub(crate) activated: Notify,
     is_unknown_to_peer: AtomicBool,
     /// Whether the last stream has ended by a reset or a timeout, and not by a close.
     pub(crate) was_cut: AtomicBool,
@@ -33,6 +36,7 @@ impl Status {
             id,
             stats,
             active_since: Mutex::new(None),
+            activated: Notify::new(),
             is_unknown_to_peer: false.into(),
             was_cut: false.into(),
             dial_error: Mutex::default(),
@@ -58,6 +62,7 @@ impl Status {
         if since.is_none() {
             *since = Some(Instant::now());
             self.stats.active.add(1);
+            self.activated.notify_one();
             conditions::event!(INFO, Peer, "peer-id" = %self.id, "peer became active");
         }
     }
@@ -112,6 +117,8 @@ mod tests {
         status.activate();
         assert!(since.is_some() && status.active_since() == since);
         assert_eq!(stats.active.get(), 1);
+        let is_notified = || std::pin::pin!(status.activated.notified()).enable();
+        assert_eq!([is_notified(), is_notified()], [true, false]);
         status.deactivate("dial", "stream Message", &"refused");
         status.deactivate("dial", "stream Message", &"refused");
         assert_eq!((stats.active.get(), stats.disconnected.get()), (0, 1));

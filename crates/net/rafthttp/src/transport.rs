@@ -225,6 +225,16 @@ impl Transport {
         self.peer(id)?.active_since()
     }
 
+    /// Waits until a peer has become active since the last such wait, which only one task may do.
+    /// It never returns for an unknown peer.
+    pub async fn activated(&self, id: MemberId) {
+        let status = self.peer(id).map(|peer| peer.status());
+        match status {
+            Some(status) => status.activated.notified().await,
+            None => std::future::pending().await,
+        }
+    }
+
     pub fn active_peers(&self) -> usize {
         let members = self.shared.members.read();
         members.peers.values().filter(|peer| peer.active_since().is_some()).count()

@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
+
 use crate::{handle::Handle, watchers::WatchCommand};
 
-/// The interval while memory could become short, or while a request is about to time out or has no
-/// route to the leader.
+/// The interval while memory could become short, or while a request is about to time out.
 const EXPIRY: Duration = Duration::from_millis(100);
 /// The interval otherwise. A request's timeout is longer, so a new request need not wake the task.
 const EXPIRY_IDLE: Duration = Duration::from_secs(1);
@@ -40,9 +41,12 @@ pub async fn run(handle: Handle) {
             clients.begin_epoch();
         }
 
-        let is_busy = is_tight || left.is_some_and(|left| left <= EXPIRY_IDLE || !has_route);
+        let is_busy = is_tight || left.is_some_and(|left| left <= EXPIRY_IDLE);
+        let transport = proposer.status.network.transport();
+        let reconnected = transport.as_ref().map(|it| it.activated(progress.leader()));
         tokio::select! {
             () = executor::next_tick(if is_busy { EXPIRY } else { EXPIRY_IDLE }) => {}
+            Some(()) = OptionFuture::from(reconnected) => {}
             changed = leader.changed() => changed.expect("the sender is in the proposer"),
         }
     }
