@@ -4,9 +4,9 @@
 //! enlarges its windows if much data arrives in between. The ping has no timeout. With small
 //! responses it changes nothing, but it doubles the packets and wake-ups of each call or event.
 //!
-//! A late acknowledgement spoils the client's estimate of the round trip for about a dozen pings,
-//! during which its windows may not grow. A connection with large responses therefore gets prompt
-//! ones.
+//! A late acknowledgement spoils the client's estimate of the round trip for a few pings, during
+//! which its windows may not grow. A new connection, and one with large responses, therefore gets
+//! prompt ones.
 //!
 //! Invariants:
 //! - No other ping is delayed, and each ping is acknowledged at most once.
@@ -25,6 +25,8 @@ const SAMPLE_BYTES: usize = 32 << 10;
 const BURST_BYTES: usize = 16 << 10;
 /// The number of prompt acknowledgements after a large response.
 const PROMPT_PINGS: u32 = 256;
+/// grpc-go takes the plain average of its first round trips, which would not forget a late one.
+const FIRST_PINGS: u32 = 10;
 
 /// Follows the frames that a server sends on one connection.
 pub(super) struct BandwidthPings {
@@ -55,7 +57,7 @@ impl BandwidthPings {
             sample_bytes: 0,
             turn_bytes: 0,
             has_ping: false,
-            prompt_pings: 0,
+            prompt_pings: FIRST_PINGS,
             is_delayed: false,
         }
     }
@@ -135,6 +137,9 @@ mod tests {
     /// Returns a connection with a delayed acknowledgement.
     fn delayed() -> BandwidthPings {
         let mut pings = BandwidthPings::new();
+        for _ in 0..FIRST_PINGS {
+            assert_eq!(turn(&mut pings, &ACKNOWLEDGEMENT), ACKNOWLEDGEMENT);
+        }
         assert_eq!(turn(&mut pings, &ACKNOWLEDGEMENT), b"");
         pings
     }
@@ -181,7 +186,8 @@ mod tests {
     fn data_that_looks_like_an_acknowledgement_is_sent() {
         let written = acknowledged(&frame(DATA, 0, 1, &ACKNOWLEDGEMENT)[..HEAD_BYTES]);
         let written = [&ACKNOWLEDGEMENT[..], &written].concat();
-        assert_eq!(turn(&mut BandwidthPings::new(), &written), written);
+        let mut pings = BandwidthPings { prompt_pings: 0, ..BandwidthPings::new() };
+        assert_eq!(turn(&mut pings, &written), written);
     }
 
     #[tokio::test(start_paused = true)]
@@ -198,6 +204,9 @@ mod tests {
         };
 
         let bandwidth = &ACKNOWLEDGEMENT[HEAD_BYTES..];
+        for _ in 0..FIRST_PINGS {
+            assert_eq!(ping(bandwidth).await, [bandwidth]);
+        }
         assert_eq!(ping(&[0; 8]).await, [[0; 8]]);
         assert!(ping(bandwidth).await.is_empty());
         assert_eq!(ping(&[0; 8]).await, [&[0; 8], bandwidth]);
