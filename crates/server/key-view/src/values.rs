@@ -37,7 +37,7 @@ impl PageSize {
     }
 
     /// Begins again with one key, after a response was too large.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.keys = 1;
     }
 }

@@ -103,6 +103,23 @@ async fn a_transaction_that_is_too_large_is_found_before_the_first_write() -> Re
 }
 
 #[tokio::test]
+async fn keys_are_compared_beyond_a_page_that_large_values_make_too_large() -> Result<()> {
+    let shipped = Shipped::start().await?;
+    // The first three pages have 84 keys, and the rest exceeds 8 MiB.
+    for number in 0..156 {
+        let value = "x".repeat(if number < 84 { 1 } else { 120_000 });
+        shipped.run(&["put", &format!("k{number:03}"), &value])?;
+    }
+    shipped.shipped().await?;
+    shipped.run(&["put", "k085", "changed"])?;
+
+    let words = ["backup", "restore-keys", "k", "--prefix", "--revision=157", "--brief", "--yes"];
+    let restored = shipped.from(&words)?;
+    ensure!(restored.contains("k085") && restored.contains("Keys restored: 1\n"), "{restored}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_history_that_ends_at_a_gap_or_a_corrupt_segment_fails() -> Result<()> {
     let mut shipped = Shipped::start().await?;
     shipped.run(&["put", "k", "1"])?;

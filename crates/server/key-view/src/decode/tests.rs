@@ -465,7 +465,7 @@ proptest! {
     #[test]
     fn yaml_reads_back(node in node()) {
         let mut text = String::new();
-yaml::write(&mut text, &node, Paint::OFF);
+        yaml::write(&mut text, &node, Paint::OFF);
         let read: serde_norway::Value = serde_norway::from_str(&text)
             .map_err(|error| TestCaseError::fail(format!("{error}: {text}")))?;
         prop_assert!(same(&read, &node), "{text}\n{read:?}");

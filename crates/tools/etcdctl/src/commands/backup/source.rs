@@ -9,7 +9,7 @@ use client::kv::get;
 use go_flags::exit::Failure;
 use key_view::{
     keyspace::{decoded, range_of},
-    values::PageSize,
+    values::{PageSize, RESPONSE_BYTES_MAX},
 };
 use restore::{Fetch, State};
 
@@ -41,9 +41,15 @@ impl<'a> Source<'a> {
         let response = session.run(client.with_timeout(session.timeout()).range(request))?;
         let revision = response.header.unwrap_or_default().revision;
         let read = move |request: &RangeRequest| -> Page {
+            let client = client.with_timeout(session.timeout());
             let request = RangeRequest { revision, ..request.clone() };
-            let mut response =
-                session.run(client.with_timeout(session.timeout()).range(request))?;
+            let page = client.with_response_limit(RESPONSE_BYTES_MAX);
+            let mut response = match session.run(page.range(request.clone())) {
+                Err(error) if error.is_too_large() => {
+                    session.run(client.range(RangeRequest { limit: 1, ..request }))?
+                }
+                response => response?,
+            };
             // Callers keep single keys, which must not keep their whole page in memory.
             for kv in &mut response.kvs {
                 kv.0 = Bytes::copy_from_slice(&kv.0);
@@ -126,6 +132,10 @@ impl Keys<'_> {
         if self.page.is_empty() && !self.is_done {
             self.request.limit = self.size.keys();
             let (kvs, has_more) = (self.read)(&self.request)?;
+            // A response that would be too large has only its first key.
+            if has_more && kvs.len() == 1 {
+                self.size.restart();
+            }
             self.size.adapt(&kvs);
             if let Some(last) = kvs.last() {
                 self.request.key = [&last.key[..], &[0]].concat().into();
