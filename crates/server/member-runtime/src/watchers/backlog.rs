@@ -67,7 +67,6 @@ impl Watchers {
         work: impl FnOnce(&mut WatchHub, &mut Outlets),
     ) {
         let Watchers { hub, outlets } = self;
-        Shortcut::DirectWatch.count();
         let starved = outlets.starved.len();
         work(hub, outlets);
         *stats.lock() = Some(hub.stats());
@@ -123,6 +122,7 @@ impl Backlog {
         let accepts =
             |hub: &WatchHub| Shortcut::DirectWatch.forced().unwrap_or_else(|| is_light(hub));
         let Some(mut watchers) = self.lock_if_idle(inbox, accepts) else { return false };
+        Shortcut::DirectWatch.count();
         watchers.as_mut().expect(IS_OPEN).work_directly(inbox, stats, |hub, outlets| {
             hub.notify(changes, &history(store), outlets);
         });

@@ -209,7 +209,7 @@ impl Profile {
     }
 
     pub(crate) fn gzipped(&self) -> Vec<u8> {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::new(2));
         encoder.write_all(&self.encoded.encode_to_vec()).expect("writing to a vector cannot fail");
         encoder.finish().expect("writing to a vector cannot fail")
     }
