@@ -33,7 +33,7 @@ impl EncodedRange {
     }
 
     pub(crate) fn decode(self) -> Result<RangeResponse, Error> {
-        RangeResponse::decode(self.message).map_err(malformed)
+        RangeResponse::decode_shared(self.message).map_err(malformed)
     }
 }
 
