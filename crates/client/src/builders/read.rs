@@ -126,7 +126,8 @@ impl From<List> for RangeRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ListResult {
-    /// The keys and their values.
+    /// The keys and their values. In a response of 64 KiB or more, each keeps all of it in memory,
+    /// so copy any that you keep for long.
     pub kvs: Vec<KeyValue>,
     /// The number of keys in the range, regardless of the limit.
     pub count: i64,
