@@ -29,7 +29,8 @@ func proxyGroup(kind string) group {
 		reads("serializable list of 10N", linear, 30, func(b *bed) { b.expectFirst(b.list(10*b.n, serializable), 10*b.n) }),
 		reads("put beside N cached reads", constant, 200, putOne).after(readAll),
 		reads("event for N streams", linear, 100, notifyAll).after(watchers(ownStream, firstKey)),
-		reads("renew N leases", linear, 10, renewAll).after(grantAll),
+		// etcd's proxy may not respond to a second stream for the same leases until they are due.
+		reads("renew N leases", linear, 0, renewAll).after(grantAll),
 	}}
 }
 
