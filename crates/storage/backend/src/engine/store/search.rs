@@ -43,13 +43,20 @@ impl LmdbRead {
 
         let keys = revisions.iter().map(|revision| RevisionKey::new(*revision, false));
         let root = tree.page(tree.root);
-        let begin =
-            |key: RevisionKey| Search { key: number(&key), page: root, ..Search::default() };
+        let begin = |key: RevisionKey| Search {
+            key: number(&key).unwrap_or(0),
+            page: root,
+            ..Search::default()
+        };
         let mut searches = Vec::from_iter(keys.clone().map(begin));
         for level in (1..=tree.depth).rev() {
             searches.iter_mut().for_each(|search| search.enter(level));
             let most = searches.iter().map(|search| search.count).max().unwrap_or(0);
             for _ in 0..most.next_power_of_two().ilog2() {
+                // There are few enough branches to stay in the CPU's cache.
+                if level == 1 {
+                    searches.iter().for_each(|search| search.node.prefetch(search.middle()));
+                }
                 searches.iter_mut().for_each(Search::halve);
             }
             if level > 1 {
@@ -73,14 +80,19 @@ impl<'t> Search<'t> {
         self.count = self.node.entries();
     }
 
-    /// Rules out half of the entries, without a branch that depends on them. It never compares the
-    /// first key of a branch, which has no meaning.
+    #[inline]
+    fn middle(&self) -> usize {
+        self.first + self.count / 2
+    }
+
+    /// Rules out half of the entries, without a branch that depends on them. The first key of a
+    /// branch, which has no meaning, decides nothing.
     #[inline]
     fn halve(&mut self) {
-        let half = self.count / 2;
-        let middle = self.node.get(self.first + half).map_or(0, |entry| number(entry.key));
-        self.first += select_unpredictable(middle <= self.key, half, 0);
-        self.count -= half;
+        let middle = self.middle();
+        let Some(key) = self.node.get(middle).and_then(|entry| number(entry.key)) else { return };
+        self.first = select_unpredictable(key <= self.key, middle, self.first);
+        self.count -= self.count / 2;
     }
 
     #[inline]
@@ -92,10 +104,10 @@ impl<'t> Search<'t> {
 
 /// Converts a revision's key to a number that sorts in the same way.
 #[inline]
-fn number(key: &[u8]) -> u128 {
-    let Some((main, [_separator, rest @ ..])) = key.split_first_chunk() else { return 0 };
-    let Some(sub) = rest.first_chunk() else { return 0 };
-    u128::from(u64::from_be_bytes(*main)) << 64 | u128::from(u64::from_be_bytes(*sub))
+fn number(key: &[u8]) -> Option<u128> {
+    let (main, rest) = key.split_first_chunk()?;
+    let sub = rest.get(1..)?.first_chunk()?;
+    Some(u128::from(u64::from_be_bytes(*main)) << 64 | u128::from(u64::from_be_bytes(*sub)))
 }
 
 #[cfg(test)]

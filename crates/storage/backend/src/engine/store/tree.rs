@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{LONG, LmdbRead, PIECES, STATE, SUFFIXES, long, names, pieces};
+use super::{LONG, LmdbRead, PIECES, STATE, SUFFIXES, ahead::prefetch, long, names, pieces};
 use crate::{
     Bucket,
     engine::{
@@ -191,6 +191,14 @@ impl<'t> Node<'t> {
     #[inline]
     pub(super) fn get(&self, position: usize) -> Option<Entry<'t>> {
         self.entry(*self.offsets.get(position)?)
+    }
+
+    /// Asks the CPU for the beginning of one of the remaining entries.
+    #[inline]
+    pub(super) fn prefetch(&self, position: usize) {
+        if let Some(offset) = self.offsets.get(position) {
+            prefetch(self.bytes.as_ptr().wrapping_add(u16::from_le_bytes(*offset).into()), ENTRY);
+        }
     }
 
     /// Returns the space that all entries of a verified page take, with their offsets.
