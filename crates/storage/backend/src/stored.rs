@@ -75,7 +75,7 @@ impl Compressed {
     }
 
     /// Decompresses the value to the end of `out`. It appends exactly [`Compressed::length`] bytes,
-    /// or fails and appends nothing.
+    /// or fails and appends nothing. Recording that corruption is left to the next scrub.
     pub fn append_to(&self, out: &mut BytesMut) -> Result<(), Error> {
         out.reserve(self.length);
         lz4::append_decompressed(&self.bytes, out).ok_or(UNDECODABLE)

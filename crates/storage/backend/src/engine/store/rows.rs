@@ -21,7 +21,8 @@ impl DataFile {
         self: &Arc<Self>,
         revisions: &mut dyn Iterator<Item = Revision>,
     ) -> Option<Revision> {
-        let first = self.cache.is_in_doubt(Instant::now).then(|| revisions.next())??;
+        // A read without rows must not use up the doubt.
+        let first = revisions.next().filter(|_| self.cache.is_in_doubt(Instant::now))?;
         let view = self.view().ok()?;
         let mut probe = Probe::new(&view, Bucket::Key)?;
         let mut hits = 0;
