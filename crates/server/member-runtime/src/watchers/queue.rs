@@ -137,7 +137,8 @@ mod tests {
     fn items_are_read_once_and_in_order_in_any_interleaving() {
         interleave::check(|| {
             let queue = Arc::new(Queue::new(1));
-            let [waiting, offering] = [queue.clone(), queue.clone()];
+            let waiting = queue.clone();
+            let offering = queue.clone();
             let writer = thread::spawn(move || {
                 for item in 1..=3 {
                     waiting.push(item);

@@ -1,3 +1,5 @@
+//! Tests that the searches find exactly the rows that were put.
+
 use api::ids::Revision;
 
 use crate::{
