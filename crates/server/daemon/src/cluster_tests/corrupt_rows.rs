@@ -13,13 +13,14 @@ use super::*;
 use member_runtime::{disk, operations::storage_version, reports::exposition};
 
 impl Rig {
-    /// Flips a bit after each occurrence of `text` in the backend file.
-    pub(super) fn corrupt_after(&self, number: usize, text: &[u8]) {
+    /// Flips a bit at the end of each occurrence of `text` in the backend file. The byte after it
+    /// must stay: a stale copy in the unused part of a page can border on the header of another row.
+    pub(super) fn corrupt(&self, number: usize, text: &[u8]) {
         let path = self.data_dir(number).join("member/snap/db");
         let bytes = std::fs::read(&path).unwrap();
         let file = std::fs::File::options().write(true).open(&path).unwrap();
         let places = bytes.windows(text.len()).enumerate().filter(|(_, window)| *window == text);
-        let places: Vec<usize> = places.map(|(at, _)| at + text.len()).collect();
+        let places: Vec<usize> = places.map(|(at, _)| at + text.len() - 1).collect();
         assert!(!places.is_empty(), "{} is in the store", text.escape_ascii());
         for at in places {
             file.write_all_at(&[bytes[at] ^ 4], at as u64).unwrap();
@@ -39,7 +40,7 @@ async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     eventually("the store has its version", recorded).await;
     rig.put(1, "k", "1").await;
     disk::flush(&handle.store);
-    rig.corrupt_after(1, b"storageVersion");
+    rig.corrupt(1, b"storageVersion3.7.0");
 
     let caller = member_runtime::auth::Caller::default();
     let corrupt = Error::Corrupt.message();
@@ -74,7 +75,7 @@ async fn a_corrupt_leader_gives_way_only_to_an_intact_voter() {
     rig.handle(others[0]).store.corrupt_rows.add(1);
     rig.put(first, "k", "<VALUE>.").await;
     disk::flush(&leader.store);
-    rig.corrupt_after(first, b"<VALUE>");
+    rig.corrupt(first, b"<VALUE>");
     let caller = member_runtime::auth::Caller::default();
     maintenance::hash(&leader, &caller, HashRequest {}).await.unwrap_err();
     assert_eq!(rig.successor_of(first).await, others[1]);

@@ -200,7 +200,7 @@ async fn a_failed_response_never_looks_complete_or_invites_repeating_a_write() {
     let gzip = ask_with_gzip(&rig, all()).await;
     let (status, json) = post(&rig, "range", ALL).await;
     // This is the value of the last key, `k64`, which none of these responses has reached.
-    rig.corrupt_after(1, b"QZ64XJ");
+    rig.corrupt(1, b"QZ64XJ#");
     assert_applied(&rig, "put", r#"{"key":"azY0","prev_kv":true}"#).await;
     assert!(finish(plain).await.is_none() && finish(gzip).await.is_none());
     let json = body_of(json).await;
