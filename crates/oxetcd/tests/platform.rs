@@ -326,6 +326,18 @@ fn a_member_survives_a_filter_that_kills_at_optional_system_calls() {
 }
 
 #[test]
+fn a_gateway_copies_a_large_message_where_it_may_not_splice() {
+    let member = Process::member(&[]);
+    let [port] = free_ports();
+    let arguments =
+        format!("gateway start --endpoints={} --listen-addr=127.0.0.1:{port}", member.address());
+    let arguments = Vec::from_iter(arguments.split(' ').map(str::to_owned));
+    let _gateway = start(killed_at_optional_calls(), &arguments, "ready to proxy");
+    let mut put = member.tool(&format!("ctl put key --endpoints=127.0.0.1:{port}"));
+    assert_eq!(process::run(&mut put, &[b'v'; 1 << 20]).unwrap().stdout, b"OK\n");
+}
+
+#[test]
 fn a_limit_on_file_sizes_is_not_taken_for_corruption() {
     let mut command = process::command("sh");
     command.args(["-c", r#"ulimit -f 2000 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_oxetcd")]);

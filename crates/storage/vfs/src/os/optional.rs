@@ -40,6 +40,8 @@ pub enum OptionalCall {
     Priority,
     /// Reads and sets the time slice, so that short requests overtake background work.
     SchedAttr,
+    /// Lets the gateway move data between sockets through a pipe, instead of copying it.
+    Splice,
     /// Paces backend commits and large files, which could otherwise delay the WAL.
     SyncFileRange,
 }
@@ -48,7 +50,7 @@ pub enum OptionalCall {
 const ZERO: c_long = 0;
 
 impl OptionalCall {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Wait4,
         Self::CloseRange,
         Self::Faccessat2,
@@ -58,6 +60,7 @@ impl OptionalCall {
         Self::Mincore,
         Self::Priority,
         Self::SchedAttr,
+        Self::Splice,
         Self::SyncFileRange,
     ];
 
@@ -94,6 +97,7 @@ impl OptionalCall {
             Self::Mincore => &[libc::SYS_mincore],
             Self::Priority => &[libc::SYS_getpriority, libc::SYS_setpriority],
             Self::SchedAttr => &[libc::SYS_sched_getattr, libc::SYS_sched_setattr],
+            Self::Splice => &[libc::SYS_pipe2, libc::SYS_splice],
             Self::SyncFileRange => {
                 // SAFETY: The call takes no pointers. `libc` lacks its number for arm64.
                 unsafe { libc::sync_file_range(-1, 0, 0, 0) };

@@ -10,6 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
 use tokio::sync::{Semaphore, SemaphorePermit};
+use vfs::os::OptionalCall;
 
 /// Half of the pipes of this size that Linux grants to an unprivileged user.
 const PIPES_MAX: usize = 32;
@@ -37,7 +38,8 @@ pub(super) struct Pipe<'a> {
 
 impl Pipes {
     pub(super) fn new() -> Pipes {
-        Pipes { available: Semaphore::new(PIPES_MAX), empty: Mutex::default() }
+        let count = if OptionalCall::Splice.is_safe() { PIPES_MAX } else { 0 };
+        Pipes { available: Semaphore::new(count), empty: Mutex::default() }
     }
 
     /// Returns an empty pipe, or `None` if all are in use or the system refuses another.
