@@ -3,7 +3,10 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use api::ids::{LeaseId, Revision};
+use api::{
+    ids::{LeaseId, Revision},
+    range::KeyRange,
+};
 use backend::{
     Backend, Bucket, Error, ReadTx,
     schema::{
@@ -39,6 +42,21 @@ impl Store {
         recent: RecentLimits,
         dir: Option<&CheckpointDir>,
     ) -> Result<Opened, Error> {
+        Store::open_part(backend, recent, dir, None)
+    }
+
+    /// Opens a store from which only the keys of `range` are read. The others take no memory.
+    pub fn open_range(backend: Arc<dyn Backend>, range: &KeyRange) -> Result<Store, Error> {
+        Ok(Store::open_part(backend, RecentLimits::default(), None, Some(range))?.store)
+    }
+
+    fn open_part(
+        backend: Arc<dyn Backend>,
+        recent: RecentLimits,
+        dir: Option<&CheckpointDir>,
+        range: Option<&KeyRange>,
+    ) -> Result<Opened, Error> {
+        let mut skipped = 0;
         let mut tx = backend.read()?;
         let (loader, origin, opened_from) = match dir.map_or(Ok(None), |dir| resume(&*tx, dir)) {
             Ok(Some(Resumed { loader, seal, added, removed })) => {
@@ -51,7 +69,13 @@ impl Store {
                 drop(tx);
                 tx = backend.read()?;
                 let mut loader = Loader::new([], dir.map(|dir| dir.threads).unwrap_or_default());
-                load_rows(&*tx, 0, &mut loader)?;
+                load_rows(&*tx, 0, &mut loader, |revision, key| {
+                    let is_wanted = range.is_none_or(|range| range.contains(key));
+                    if !is_wanted {
+                        skipped = revision.main;
+                    }
+                    is_wanted
+                })?;
                 (loader, unused.err().map_or(Origin::Rows, Origin::Refused), None)
             }
         };
@@ -60,7 +84,7 @@ impl Store {
         drop(tx);
 
         let (index, attached) = loader.finish();
-        let newest = index.newest_loaded();
+        let newest = index.newest_loaded().max(skipped);
         let compacted = scheduled.max(finished);
         let current = newest.max(compacted);
         let unfinished_compaction = (scheduled > finished).then_some(scheduled);
@@ -119,7 +143,7 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
         return Err(CheckpointError::Mismatch);
     }
 
-    let added = load_rows(tx, seal.revision.saturating_add(1), &mut loader)?;
+    let added = load_rows(tx, seal.revision.saturating_add(1), &mut loader, |_, _| true)?;
     let versions = loader.versions();
     let rows = tx.count_revisions()?;
     if versions != rows {
@@ -128,8 +152,13 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
     Ok(Some(Resumed { loader, seal, added, removed }))
 }
 
-/// Loads the rows from main revision `from` on, and returns their number.
-fn load_rows(tx: &dyn ReadTx, from: i64, loader: &mut Loader) -> Result<u64, Error> {
+/// Loads the wanted rows from main revision `from` on, and returns their number.
+fn load_rows(
+    tx: &dyn ReadTx,
+    from: i64,
+    loader: &mut Loader,
+    mut is_wanted: impl FnMut(Revision, &[u8]) -> bool,
+) -> Result<u64, Error> {
     let mut rows = 0;
     let mut intact = true;
     tx.scan_revisions(Bucket::Revision, from, &mut |stored, value| {
@@ -138,8 +167,10 @@ fn load_rows(tx: &dyn ReadTx, from: i64, loader: &mut Loader) -> Result<u64, Err
             intact = false;
             return ControlFlow::Break(());
         };
-        rows += 1;
-        loader.add(revision, deleted, &record);
+        if is_wanted(revision, record.key) {
+            rows += 1;
+            loader.add(revision, deleted, &record);
+        }
         ControlFlow::Continue(())
     })?;
     if !intact {

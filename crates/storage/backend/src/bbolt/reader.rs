@@ -78,7 +78,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::bbolt::{Db, PAGE_BYTES, tests::write};
+    use crate::bbolt::{Db, Finder, PAGE_BYTES, tests::write};
 
     /// A file that records the length of each read.
     struct Counted {
@@ -135,6 +135,26 @@ mod tests {
             reader.read_at(offset + PAGE_BYTES as u64, &mut [0; 8 * PAGE_BYTES]).unwrap();
         }
         assert_eq!(db.source.reads.take(), [PAGE_BYTES, 8 * PAGE_BYTES].repeat(20));
+    }
+
+    #[test]
+    fn a_finder_reads_each_branch_once_and_then_only_the_leaf_of_a_key() {
+        let db = db(3000);
+        let bucket = db.bucket(b"key").unwrap().unwrap();
+        let mut finder = Finder::default();
+        let scattered = || (0..3000_u32).map(|at| at * 37 % 3000);
+        for _ in 0..2 {
+            db.source.reads.take();
+            for row in scattered() {
+                let found = finder.get(&bucket, &row.to_be_bytes()).unwrap();
+                assert_eq!(found, Some(row.to_le_bytes().repeat(250)));
+            }
+        }
+        assert_eq!(db.source.reads.take().len(), 3000);
+
+        for absent in [&b"\0"[..], b"\0\0\0\x07\0", b"\xff"] {
+            assert_eq!(finder.get(&bucket, absent).unwrap(), None);
+        }
     }
 
     proptest! {

@@ -3,7 +3,14 @@
 
 use std::{borrow::Cow, collections::BTreeMap, ops::ControlFlow};
 
-use crate::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, bbolt::Db, engine::DbFile, snapshot};
+use parking_lot::Mutex;
+
+use crate::{
+    Backend, Bucket, Error, Op, ReadTx, Size, Visit,
+    bbolt::{self, Db, Finder},
+    engine::DbFile,
+    snapshot,
+};
 
 /// The maximum size of the meta bucket, which is held in memory.
 const META_BYTES_MAX: usize = 1 << 20;
@@ -11,6 +18,7 @@ const META_BYTES_MAX: usize = 1 << 20;
 pub struct FileStore {
     pub db: Db<DbFile>,
     meta: BTreeMap<Vec<u8>, Vec<u8>>,
+    finder: Mutex<Finder>,
 }
 
 impl FileStore {
@@ -29,13 +37,13 @@ impl FileStore {
                 meta.insert(entry.key.to_vec(), entry.value.to_vec());
             }
         }
-        Ok(FileStore { db, meta })
+        Ok(FileStore { db, meta, finder: Mutex::default() })
     }
 }
 
 impl Backend for FileStore {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
-        Ok(Box::new(View(self)))
+        Ok(Box::new(View { file: self, rows: self.db.bucket(Bucket::Key.name().as_bytes())? }))
     }
 
     fn commit(&self, _: &[Op]) -> Result<(), Error> {
@@ -52,10 +60,17 @@ impl Backend for FileStore {
     }
 }
 
-struct View<'a>(&'a FileStore);
+struct View<'a> {
+    file: &'a FileStore,
+    /// The `key` bucket.
+    rows: Option<bbolt::Bucket<'a>>,
+}
 
 impl ReadTx for View<'_> {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
+        if let (Bucket::Key, Some(rows)) = (bucket, &self.rows) {
+            return Ok(self.file.finder.lock().get(rows, key)?.map(Cow::Owned));
+        }
         if bucket != Bucket::Meta {
             let mut found = None;
             self.scan(bucket, key, &mut |first, value| {
@@ -64,13 +79,13 @@ impl ReadTx for View<'_> {
             })?;
             return Ok(found);
         }
-        Ok(self.0.meta.get(key).map(|value| Cow::Borrowed(&value[..])))
+        Ok(self.file.meta.get(key).map(|value| Cow::Borrowed(&value[..])))
     }
 
     /// A bbolt file has no revision bucket, so its rows are derived from the key bucket.
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         let stored = if bucket == Bucket::Revision { Bucket::Key } else { bucket };
-        let Some(found) = self.0.db.bucket(stored.name().as_bytes())? else { return Ok(()) };
+        let Some(found) = self.file.db.bucket(stored.name().as_bytes())? else { return Ok(()) };
         let mut cursor = found.cursor();
         cursor.seek(from)?;
         while let Some(entry) = cursor.next()? {
