@@ -98,6 +98,7 @@ export const SEARCHES = {
   "docs/operate/upgrade": ["upgrade"],
   "docs/operate/recovery": ["quorum loss"],
   "docs/operate/restore-keys": ["restore namespace"],
+  "docs/tasks/files": ["export keys", "look inside a snapshot"],
   "docs/operate/security": ["certificate expiry", "enable authentication"],
   "docs/operate/disks": ["defrag", "change data directory", "wal files not purged"],
   "docs/operate/monitoring": ["--listen-metrics-urls", "EtcdNoLeader"],

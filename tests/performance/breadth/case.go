@@ -11,7 +11,7 @@ import (
 var groups = slices.Concat(
 	[]group{rangeGroup, txnGroup, valueGroup, watchGroup, leaseGroup, lockGroup},
 	authGroups, httpGroups, proxyGroups,
-	[]group{threeGroup, coldGroup, ctlGroup, utlGroup, extrasGroup, bigValueGroup, namespaceGroup, minioGroup},
+	[]group{threeGroup, coldGroup, ctlGroup, utlGroup, extrasGroup, filesGroup, bigValueGroup, namespaceGroup, minioGroup},
 	idleGroups,
 )
 

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,7 +61,7 @@ func (b *bed) linkTools() {
 }
 
 // spawnTool gives the command a pipe for its output, as `| jq` does.
-func (b *bed) spawnTool(out *output, args ...string) *launcher.Process {
+func (b *bed) spawnTool(out io.Writer, args ...string) *launcher.Process {
 	p := &launcher.Process{Log: b.path("command.log"), Launch: func(command *exec.Cmd) error {
 		command.Stdout = out
 		command.Env = append(command.Env, "ETCDCTL_ENDPOINTS="+b.member.Address(), "ETCDCTL_COMMAND_TIMEOUT=5m")

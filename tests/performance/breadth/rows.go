@@ -91,12 +91,17 @@ const (
 	listOfOld = "extras/get --prefix --rev"
 )
 
-// yardsticks has the cases that list the values which a command without a counterpart reads.
+// yardsticks has the cases that list or put the same values as a command without a counterpart.
 var yardsticks = map[string][]string{
 	"extras/ls -l of N keys":              {listOfNew},
 	"extras/diff of N keys":               {listOfNew, listOfOld},
 	"extras/restore-keys, N changed keys": {listOfNew, listOfOld},
 	"extras/restore-keys, N deleted keys": {listOfOld},
+
+	"files/export as YAML":             {"files/get --prefix"},
+	"files/export as JSON":             {"files/get --prefix"},
+	"files/import of N keys from YAML": {"files/put of N keys, one by one"},
+	"files/import of N keys from JSON": {"files/put of N keys, one by one"},
 }
 
 // A multiple compares a case with its yardsticks. Both costs include the command and the server.

@@ -8,6 +8,9 @@ pub enum Error {
     /// The target cannot be restored. The advice names the flags of the nearest points that can.
     #[error("{why}. {advice}")]
     Unreachable { why: String, advice: String },
+    /// A member would have refused the read.
+    #[error("{}", .0.message())]
+    Refused(api::error::Error),
     #[error(transparent)]
     Backend(#[from] backend::Error),
     #[error(transparent)]

@@ -8,13 +8,14 @@
 
 use std::{borrow::Cow, ops::ControlFlow};
 
-use backend::bbolt::Db;
+use backend::bbolt::{Db, Finder};
 use backend::{
     Backend, Bucket, Digest, Error, Op, ReadTx, Size, ValueOrDigest, Visit, VisitWithDigests,
     engine::{DbFile, LmdbBackend},
     snapshot,
 };
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// The first byte of a placeholder. No protobuf message begins with a zero byte.
 const IN_SNAPSHOT: u8 = 0;
@@ -25,6 +26,7 @@ const CHANGED: Error =
 /// A snapshot file, and the changes to it.
 pub(crate) struct Layered {
     snapshot: Db<DbFile>,
+    finder: Mutex<Finder>,
     changes: LmdbBackend,
 }
 
@@ -44,7 +46,7 @@ impl Layered {
             ended = advance(op.as_ref().map_or(0, Op::bytes) as u64);
             ended.is_ok().then(|| op.map(without_value))
         }))?;
-        Ok(ended.map(|()| Layered { snapshot, changes }))
+        Ok(ended.map(|()| Layered { snapshot, finder: Mutex::default(), changes }))
     }
 }
 
@@ -74,7 +76,7 @@ impl Backend for Layered {
         let rows = self.snapshot.bucket(Bucket::Key.name().as_bytes())?;
         let changes = self.changes.read()?;
         let Some(rows) = rows else { return Ok(changes) };
-        Ok(Box::new(LayeredRead { rows, changes }))
+        Ok(Box::new(LayeredRead { rows, finder: &self.finder, changes }))
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {
@@ -93,6 +95,7 @@ impl Backend for Layered {
 struct LayeredRead<'a> {
     /// The `key` bucket of the snapshot.
     rows: backend::bbolt::Bucket<'a>,
+    finder: &'a Mutex<Finder>,
     changes: Box<dyn ReadTx + 'a>,
 }
 
@@ -101,7 +104,7 @@ impl ReadTx for LayeredRead<'_> {
         let value = self.changes.get(bucket, key)?;
         let digest = value.as_deref().filter(|_| bucket == Bucket::Key).and_then(digest_in);
         let Some(digest) = digest else { return Ok(value) };
-        let value: Cow<'_, [u8]> = self.rows.get(key)?.ok_or(MISSING)?.into();
+        let value: Cow<'_, [u8]> = self.finder.lock().get(&self.rows, key)?.ok_or(MISSING)?.into();
         check(&value, digest)?;
         Ok(Some(value))
     }
@@ -246,7 +249,8 @@ mod tests {
         let value = rows(&model, &key(9)).remove(0).1;
         let at = fs::read(&path).unwrap().windows(value.len()).position(|it| it == &value[..]);
         file.write_all_at(&[!value[99]], at.unwrap() as u64 + 99).unwrap();
-        let layered = Layered { snapshot: open_db(&path).unwrap(), changes };
+        let layered =
+            Layered { snapshot: open_db(&path).unwrap(), finder: Mutex::default(), changes };
         let view = layered.read().unwrap();
         assert!(view.get(Bucket::Key, &key(9)).is_err());
         assert!(view.scan(Bucket::Key, b"", &mut |_, _| ControlFlow::Continue(())).is_err());

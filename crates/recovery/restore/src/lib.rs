@@ -1,6 +1,7 @@
 //! Restores the state of a continuous backup at a point in time ([`State`]), and determines where
 //! the revisions of a restored cluster start ([`Start`]). `etcdutl`, the `etcdctl backup` commands
-//! and a member's test restore all use it, and so does the [`Founder`] of a new cluster.
+//! and a member's test restore all use it, and so does the [`Founder`] of a new cluster. [`Keys`]
+//! reads such a state, a snapshot or a data directory without a member.
 //!
 //! Nothing here prints. The caller receives progress and warnings through a [`Reporter`].
 
@@ -13,7 +14,9 @@ mod digests;
 pub mod direct;
 mod error;
 mod fetch;
+mod keys;
 mod layered;
+pub mod place;
 mod record;
 mod route;
 mod seed;
@@ -26,10 +29,11 @@ mod time;
 
 pub use error::Error;
 pub use fetch::Fetch;
+pub use keys::{Accounts, Keys};
 pub use seed::Founder;
 pub use source::Source;
 pub use start::{NewMember, Start};
-pub use state::{Keys, State};
+pub use state::State;
 pub use summary::Summary;
 pub use time::{lacks_zone, now_ms, parse as parse_time};
 

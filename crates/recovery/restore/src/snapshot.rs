@@ -1,10 +1,10 @@
 //! Opens a snapshot file, and verifies the SHA-256 hash that a member appends to it. A copy of a
 //! member's backend can take its place.
 
-use std::{fs, io::Write, path::Path};
+use std::{fmt::Display, fs, io::Write, path::Path};
 
-use aws_lc_rs::digest::{self, Context, SHA256, SHA256_OUTPUT_LEN};
-use backend::bbolt::{Db, Source};
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use backend::bbolt::{Checksum, Db, Source};
 use backend::{
     Backend,
     engine::{BackendFile, DbFile},
@@ -24,7 +24,7 @@ pub(crate) enum HashCheck<'a> {
 }
 
 /// A database is a whole number of sectors, so a remainder of 32 bytes is the hash.
-pub const SECTOR_BYTES: u64 = 512;
+const SECTOR_BYTES: u64 = 512;
 
 /// The magic bytes of compressed and encrypted files. No database matches them, because it begins
 /// with its first page number, 0.
@@ -137,6 +137,52 @@ pub fn verified(
     without_hash(file, path, check, reporter)
 }
 
+/// Fails unless a file ends with the hash of its content, or with a whole page as a copy of `db`.
+/// Returns whether it has a hash.
+pub fn check_hash(path: &Path, reporter: Reporter) -> Result<bool, Error> {
+    let file = open(path)?;
+    match file.len() % SECTOR_BYTES {
+        0 => Ok(false),
+        _ if !has_hash(&file) => Err(corrupt(path, "its end is cut off or has surplus bytes")),
+        _ => match verified(file, path, false, reporter) {
+            Ok(_) => Ok(true),
+            Err(error) => Err(corrupt(path, error)),
+        },
+    }
+}
+
+/// Verifies a database by its hash, or else by the checksum of its mark or by its structure.
+/// Returns whether that has covered its values.
+pub(crate) fn verify(path: &Path, reporter: Reporter) -> Result<bool, Error> {
+    if check_hash(path, reporter)? {
+        return Ok(true);
+    }
+
+    let file = open(path)?;
+    let db = Db::open(&file)?;
+    let read = |error| file_error("read", path, &error);
+    let mut stored = [0; 4];
+    file.read_at(Checksum::OFFSET, &mut stored).map_err(read)?;
+    // A mark may lack the checksum.
+    if db.mark().is_some() && stored != [0; 4] {
+        let mut checksum = Checksum::default();
+        each_chunk(&file, file.len(), reporter, &mut |chunk| checksum.add(chunk)).map_err(read)?;
+        return if checksum.is_wrong() {
+            Err(corrupt(path, "its checksum differs"))
+        } else {
+            Ok(true)
+        };
+    }
+
+    let mut first = None;
+    db.check(&mut |fault| _ = first.get_or_insert(fault))?;
+    first.map_or(Ok(false), |fault| Err(corrupt(path, fault)))
+}
+
+fn corrupt(path: &Path, why: impl Display) -> Error {
+    Error::other(format!("{} is corrupt; copy or save it again: {why}", path.display()))
+}
+
 /// Returns whether a file ends with a SHA-256, as a saved snapshot does.
 pub fn has_hash(file: &DbFile) -> bool {
     file.len() % SECTOR_BYTES == SHA256_OUTPUT_LEN as u64
@@ -175,7 +221,9 @@ pub(crate) fn without_hash(
         let read = |error| file_error("read", path, &error);
         let mut expected = [0; SHA256_OUTPUT_LEN];
         file.read_at(database, &mut expected).map_err(read)?;
-        let actual = hash(&file, database, reporter).map_err(read)?;
+        let mut context = Context::new(&SHA256);
+        each_chunk(&file, database, reporter, &mut |chunk| context.update(chunk)).map_err(read)?;
+        let actual = context.finish();
         if actual.as_ref() != expected {
             let expected = go_bytes(&expected);
             let actual = go_bytes(actual.as_ref());
@@ -185,19 +233,24 @@ pub(crate) fn without_hash(
     Ok(file.without_last(SHA256_OUTPUT_LEN as u64))
 }
 
-fn hash(file: &DbFile, len: u64, reporter: Reporter) -> std::io::Result<digest::Digest> {
+/// Passes the first `len` bytes of a file to `add`, which hashes them.
+fn each_chunk(
+    file: &DbFile,
+    len: u64,
+    reporter: Reporter,
+    add: &mut dyn FnMut(&[u8]),
+) -> std::io::Result<()> {
     let mut progress = (reporter.begin)("checking the hash", len);
-    let mut context = Context::new(&SHA256);
     let mut buffer = vec![0; file.buffer_bytes()];
     let mut at = 0;
     while at < len {
         let count = (len - at).min(buffer.len() as u64) as usize;
         file.read_at(at, &mut buffer[..count])?;
-        context.update(&buffer[..count]);
+        add(&buffer[..count]);
         at += count as u64;
         progress(count as u64);
     }
-    Ok(context.finish())
+    Ok(())
 }
 
 /// Formats bytes as Go does: `[1 2 3]`.

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use api::{etcdserverpb::RangeRequest, kv::KeyValue};
+use api::range::KeyRange;
 use backend::{
     Backend,
     bbolt::Source as _,
@@ -20,11 +20,10 @@ use backup::{
     segment::SAMPLING_MS,
 };
 use membership::Membership;
-use mvcc::{RangeQuery, Store};
 use tempfile::TempDir;
 
 use crate::{
-    Error,
+    Error, Keys,
     fetch::{Fetch, file_error},
     layered::Layered,
     route::Route,
@@ -38,7 +37,7 @@ pub struct State {
     pub corrupt: Vec<String>,
     pub backend: Arc<dyn Backend>,
     /// The temporary directory. It is declared after the backend, which must be closed first.
-    _directory: Option<TempDir>,
+    directory: Option<Arc<TempDir>>,
 }
 
 /// The open files of a state, which are still empty.
@@ -82,7 +81,7 @@ impl State {
         // Network file systems keep open files. Those are removed with the state.
         let _ = fs::remove_dir_all(directory.path());
         let state = State::fill(fetch, plan, files, observe)?;
-        Ok(State { _directory: Some(directory), ..state })
+        Ok(State { directory: Some(Arc::new(directory)), ..state })
     }
 
     /// Follows a plan in `directory`. Fails if a hash differs from the one that the members
@@ -158,7 +157,7 @@ impl State {
                  from about {SAMPLING_MS} ms after that time. The previous restore point is {before}"
             ));
         }
-        Ok(State { progress, corrupt: route.corrupt, backend, _directory: None })
+        Ok(State { progress, corrupt: route.corrupt, backend, directory: None })
     }
 
     /// Returns the members and the cluster version. The cluster ID is not set.
@@ -166,27 +165,17 @@ impl State {
         Membership::load(&*self.backend.read()?, Default::default(), 0).map_err(Error::other)
     }
 
-    pub fn keys(&self) -> Result<Keys, Error> {
-        let opened = Store::open(self.backend.clone()).map_err(Error::other)?;
-        Ok(Keys(opened.store))
-    }
-}
-
-pub struct Keys(Store);
-
-impl Keys {
-    /// Serves a range request as a member would have. Returns the keys, and whether there are more.
-    pub fn range(&self, request: &RangeRequest) -> Result<(Vec<KeyValue>, bool), Error> {
-        let response = self.0.range(&RangeQuery::from(request));
-        let response = response
-            .map_err(|error| Error::other(format!("failed to read the backup: {error}")))?;
-        let kvs: Result<Vec<_>, _> = response.kvs.iter().map(|kv| kv.decode()).collect();
-        Ok((kvs.map_err(Error::other)?, response.more))
+    /// Returns the keys of `range`.
+    pub fn keys(&self, range: &KeyRange) -> Result<Keys, Error> {
+        let mut keys = Keys::of(self.backend.clone(), range)?;
+        keys._directory = self.directory.clone();
+        Ok(keys)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api::etcdserverpb::RangeRequest;
     use backup::plan::{Selection, Target};
 
     use super::*;
@@ -198,8 +187,9 @@ mod tests {
         let fetch = Fetch::open(&url, None, crate::Reporter::SILENT).unwrap();
         let plan = fetch.plan(&fetch.catalog().unwrap(), &Selection::new(Target::Latest, 1 << 42));
         let state = State::temporary(&fetch, &plan.unwrap()).unwrap();
-        assert!(!state._directory.as_ref().unwrap().path().exists());
+        assert!(!state.directory.as_ref().unwrap().path().exists());
         let request = RangeRequest { key: "c".into(), ..RangeRequest::default() };
-        assert_eq!(state.keys().unwrap().range(&request).unwrap().0.len(), 1);
+        let keys = state.keys(&KeyRange::Single("c".into())).unwrap();
+        assert_eq!(keys.range(&request).unwrap().kvs.len(), 1);
     }
 }

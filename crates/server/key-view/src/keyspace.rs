@@ -1,6 +1,6 @@
 //! Reads the key space in pages that all have the same revision.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use api::{
     etcdserverpb::{RangeRequest, RangeResponse},
@@ -38,27 +38,58 @@ pub trait Read {
     }
 }
 
-/// The key space of a cluster, at the current or a past revision.
+/// The key space of a cluster or of a stored state, at the current or a past revision.
 #[derive(Clone)]
 pub struct Keyspace {
-    pub client: Client,
+    pub origin: Origin,
     /// The timeout for one call.
     pub timeout: Duration,
     /// The revision to read, or 0 for the current one.
     pub revision: i64,
 }
 
+#[derive(Clone)]
+pub enum Origin {
+    Cluster(Client),
+    /// A snapshot, a data directory or a state of a backup.
+    Stored(Arc<restore::Keys>),
+}
+
 impl Keyspace {
-    /// Returns a client for one call, with the timeout applied.
-    pub fn call(&self) -> Client {
-        self.client.with_timeout(self.timeout)
+    /// Returns the client for anything but a range read, which only a cluster has.
+    pub fn client(&self) -> Result<&Client, Error> {
+        match &self.origin {
+            Origin::Cluster(client) => Ok(client),
+            Origin::Stored(_) => Err(Error::Recipe(
+                "this command needs a cluster, and the source in --from can only be read",
+            )),
+        }
     }
+
+    /// Returns a client for one call, with the timeout applied.
+    pub fn call(&self) -> Result<Client, Error> {
+        Ok(self.client()?.with_timeout(self.timeout))
+    }
+}
+
+/// Reads a stored state, and fails as a member would.
+pub fn read_stored(keys: &restore::Keys, request: &RangeRequest) -> Result<RangeResponse, Error> {
+    keys.range(request).map_err(|error| match error {
+        restore::Error::Refused(error) => {
+            tonic::Status::new((error.code() as i32).into(), error.message()).into()
+        }
+        error => Error::Refused(error.to_string()),
+    })
 }
 
 impl Read for Keyspace {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let revision = if request.revision == 0 { self.revision } else { request.revision };
-        self.call().range(RangeRequest { revision, ..request }).await
+        let request = RangeRequest { revision, ..request };
+        let Origin::Stored(keys) = &self.origin else { return self.call()?.range(request).await };
+        // This lets Ctrl-C cancel a long command of the shell.
+        tokio::task::yield_now().await;
+        read_stored(keys, &request)
     }
 
     async fn range_within(
@@ -66,7 +97,9 @@ impl Read for Keyspace {
         request: RangeRequest,
         bytes: usize,
     ) -> Result<RangeResponse, Error> {
-        Keyspace { client: self.client.with_response_limit(bytes), ..*self }.range(request).await
+        let Origin::Cluster(client) = &self.origin else { return self.range(request).await };
+        let origin = Origin::Cluster(client.with_response_limit(bytes));
+        Keyspace { origin, ..*self }.range(request).await
     }
 
     fn revision(&self) -> i64 {

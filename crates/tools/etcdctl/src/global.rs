@@ -17,7 +17,7 @@ use go_flags::{
 };
 use logging::{Notice, Severity};
 
-use crate::hint;
+use crate::{hint, source};
 
 /// The prefix of the flags' environment variables.
 const PREFIX: &str = "ETCDCTL_";
@@ -352,7 +352,8 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
     for (name, value) in std::env::vars_os() {
         let name = name.to_string_lossy();
         let watched = watch && WATCH_VARIABLES.contains(&name.as_ref()) && !value.is_empty();
-        if watched || used.iter().any(|used| *used == name) {
+        let is_own = [source::URL_VARIABLE, source::KEY_VARIABLE].contains(&name.as_ref());
+        if watched || is_own || used.iter().any(|used| *used == name) {
             continue;
         }
         if shadowed.iter().any(|shadowed| *shadowed == name) {

@@ -2,7 +2,7 @@
 //! etcdctl.
 //!
 //! A new command is a module in `commands` and an entry in `commands::ROOT`. Commands print through
-//! `printer`, reach the cluster through the `client` crate, and never open a data directory.
+//! `printer`, reach the cluster through the `client` crate, and read files through `source`.
 //!
 //! **Architecture invariant:** everything that scripts read (standard output, exit codes and
 //! `Error:` lines) matches etcd's etcdctl byte for byte. The help texts and `Hint:` lines are our
@@ -18,6 +18,7 @@ mod hint;
 mod process;
 mod progress;
 mod session;
+mod source;
 mod v2;
 
 use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, process::ExitCode};
@@ -88,8 +89,10 @@ fn run(words: &[Vec<u8>]) -> Result<ExitCode, Failure> {
 }
 
 fn sort_of(invocation: &Invocation) -> Sort {
-    const READS: [&str; 10] =
-        ["diff", "doctor", "du", "history", "list", "ls", "status", "top", "tree", "verify"];
+    const READS: [&str; 11] = [
+        "diff", "doctor", "du", "export", "history", "list", "ls", "status", "top", "tree",
+        "verify",
+    ];
     match invocation.path.iter().any(|command| command.group == Some(Group::Own)) {
         false => Sort::Etcd,
         true if READS.contains(&invocation.command().name()) => Sort::OwnRead,

@@ -25,7 +25,10 @@ use tracing::{
     subscriber::{DefaultGuard, NoSubscriber, set_default},
 };
 
-use crate::global::{self, Spec};
+use crate::{
+    global::{self, Spec},
+    source,
+};
 use watchdog::Watchdog;
 
 pub(crate) struct Session {
@@ -52,6 +55,9 @@ impl Session {
     fn open_on(invocation: &Invocation, runtime: &mut Builder) -> Result<Session, Failure> {
         let mut flags = invocation.flags.clone();
         global::apply_environment(&mut flags, invocation.command().name() == "watch")?;
+        if invocation.path.iter().any(|command| command.name() == "backup") {
+            source::apply_backup_url(&mut flags)?;
+        }
         kubeadm::use_certificates(&mut flags, |name| std::env::var(name).ok());
         let debug = flags.bool("debug");
         if debug {
@@ -66,8 +72,15 @@ impl Session {
             _ if debug => Level::DEBUG,
             _ => Level::INFO,
         });
-        let spec = Spec::from_flags(&flags)?;
-        let format = Format::named(flags.text("write-out"))?;
+        // A command that only reads files must not prompt for a password or query the DNS.
+        let spec = match source::is_offline(invocation) {
+            true => Spec::from_flags(&Flags::of(&[global::FLAGS]))?,
+            false => Spec::from_flags(&flags)?,
+        };
+        let format = match flags.text("write-out") {
+            "yaml" if invocation.command().name() == "export" => Format::Simple,
+            name => Format::named(name)?,
+        };
         let runtime = runtime.enable_all().build();
         let runtime = runtime.map_err(Failure::error)?;
         let watchdog = Watchdog::new(flags.duration("command-timeout"));

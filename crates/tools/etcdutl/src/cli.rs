@@ -210,6 +210,10 @@ static EXPORT: Command = Command::new(
         Ok(rollback::run(&invocation.flags, timeout(invocation))?)
     },
 )
+.long(
+    "Converts a stopped member's data directory to etcd's format, for rolling back to etcd.\n\
+     To print keys as YAML or JSON, use `etcdctl export` instead.",
+)
 .flags(&[rollback::ALL_STOPPED, MEMBER_DIR, rollback::TARGET, WAL_DIR]);
 
 static HASHKV: Command =

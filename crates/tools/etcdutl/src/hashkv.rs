@@ -7,14 +7,17 @@ use datadir::DataDir;
 use go_flags::exit::Failure;
 use mvcc::{HashKv, ReadError, Store};
 use repair::readers::{log::Log, tail};
-use restore::snapshot::open_backend;
+use restore::{
+    place::{Place, in_use},
+    snapshot::open_backend,
+};
 use restore_cli::REPORTER;
 use vfs::os::OsFs;
 
 use crate::{
     open::{self, Timeout},
     print::Column,
-    snapshot::from_backend::{self, Place},
+    snapshot::from_backend,
 };
 
 /// Hashes up to a revision, 0 for the newest. `path` is a bbolt file, or an oxetcd backend. Neither
@@ -27,7 +30,7 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
     };
 
     match Place::of(&file)? {
-        Place::Running => Err(from_backend::in_use(&file)),
+        Place::Running => Err(in_use(&file).into()),
         Place::Stopped { dir, .. } => {
             hash_with_tail(&dir, Arc::new(open_backend(&file, REPORTER)?), revision)
         }

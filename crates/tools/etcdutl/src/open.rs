@@ -9,14 +9,15 @@ use std::{
 
 use backend::{
     Backend,
-    bbolt::{self, Db, Source as _},
-    engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
+    bbolt::{self, Db},
+    engine::{DB_NAME, DbFile, Share, read_cluster_buckets},
     home,
     schema::read_consistent,
 };
 use datadir::{DataDir, describe_mark};
 use go_flags::{exit::Failure, progress::Step};
 use repair::readers::{log::Log, tail};
+use restore::place::{data_dir_of, locate};
 use vfs::os::OsFs;
 
 use crate::exit::io;
@@ -51,18 +52,6 @@ pub(crate) fn exists(path: &Path) -> Result<(), Failure> {
     fs::metadata(path).map(drop).map_err(|error| with_advice(path, io("stat", path, &error)))
 }
 
-/// Returns the data dir that has `path` as its oxetcd backend, as that backend's file, or as etcd's
-/// database.
-pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
-    let places = [DB_NAME, STORE_NAME, &format!("{STORE_NAME}/{DATA_NAME}")]
-        .map(|name| Path::new("member/snap").join(name));
-    let paths = [std::path::absolute(path).ok(), path.canonicalize().ok()];
-    paths.into_iter().flatten().find_map(|path| {
-        let place = places.iter().find(|place| path.ends_with(place))?;
-        Some(path.ancestors().nth(place.components().count())?.to_owned())
-    })
-}
-
 /// Returns the backend's home if `path` is the older database that a reversible member keeps for
 /// etcd, the placeholder, or the empty database that a failed start of etcd has left.
 pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
@@ -79,7 +68,7 @@ pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
 /// Returns whether `path` is a database in a data dir, and has applied the last entry of its WAL.
 fn has_all_writes(path: &Path) -> bool {
     let Some(root) = data_dir_of(path) else { return false };
-    let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
+    let dir = locate(&root);
     let applied = read_cluster_buckets(path).and_then(|db| read_consistent(&*db.read()?));
     let Ok(Some((index, _))) = applied else { return false };
     Log::read(&OsFs, dir.wal()).is_ok_and(|log| log.last.index == index)
@@ -154,23 +143,6 @@ pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
 /// Opens the database in a snapshot file, and verifies its hash unless `skip` is set.
 pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
     Ok(restore::snapshot::verified(file(path)?, path, skip, restore_cli::REPORTER)?)
-}
-
-/// Fails unless a file ends with the hash of its content, or with a whole page as a copy of `db`.
-pub(crate) fn check_hash(path: &Path) -> Result<(), Failure> {
-    let file = restore::snapshot::open(path)?;
-    let corrupt = |why: &str| {
-        Failure::error(format!("{} is corrupt; copy or save it again: {why}", path.display()))
-    };
-    match file.len() % restore::snapshot::SECTOR_BYTES {
-        0 => Ok(()),
-        _ if !restore::snapshot::has_hash(&file) => {
-            Err(corrupt("its end is cut off or has surplus bytes"))
-        }
-        _ => restore::snapshot::verified(file, path, false, restore_cli::REPORTER)
-            .map(drop)
-            .map_err(|error| corrupt(&error.to_string())),
-    }
 }
 
 /// Opens a bbolt file, and waits up to `timeout` for its lock.

@@ -13,7 +13,7 @@ pub fn read(bytes: &[u8]) -> Option<Node> {
 }
 
 /// Formats a value with indentation, and without a final newline.
-pub(super) fn write(node: &Node, paint: Paint) -> String {
+pub fn write(node: &Node, paint: Paint) -> String {
     let mut out = String::new();
     value(&mut out, node, paint, Some(0));
     out

@@ -17,7 +17,7 @@ pub mod print;
 mod schema;
 pub mod text;
 mod wire;
-mod yaml;
+pub mod yaml;
 
 use api::kv::KeyValue;
 use go_text::quote::quote;

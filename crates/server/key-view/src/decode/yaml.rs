@@ -10,13 +10,18 @@ use go_text::quote::{self, is_printable, push_escaped};
 use super::{node::Node, paint::Paint, text::is_text_char};
 
 /// Appends a document, with a final newline.
-pub(super) fn write(out: &mut String, node: &Node, paint: Paint) {
+pub fn write(out: &mut String, node: &Node, paint: Paint) {
     let mut out = Writer { out, paint };
     match node {
         Node::Map(members) if !members.is_empty() => out.map(members, 0, false),
         Node::List(list) if !list.is_empty() => out.list(list, 0, false),
         other => out.scalar(other, 0),
     }
+}
+
+/// Appends a text as the value of a member that is indented by `indent`, and ends the line.
+pub fn write_text(out: &mut String, text: &str, indent: usize) {
+    Writer { out, paint: Paint::OFF }.text(text, indent);
 }
 
 struct Writer<'a> {
@@ -81,9 +86,16 @@ impl Writer<'_> {
             Node::Float(value) => self.out.push_str(&float(*value)),
             Node::Map(_) => self.out.push_str("{}"),
             Node::List(_) => self.out.push_str("[]"),
-            Node::Text(text) if is_plain(text) => self.out.push_str(text),
-            Node::Text(text) if is_block(text) => return self.block(text, indent),
-            Node::Text(text) => push_quoted(self.out, text),
+            Node::Text(text) => return self.text(text, indent),
+        }
+        self.out.push('\n');
+    }
+
+    fn text(&mut self, text: &str, indent: usize) {
+        match text {
+            _ if is_plain(text) => self.out.push_str(text),
+            _ if is_block(text) => return self.block(text, indent),
+            _ => push_quoted(self.out, text),
         }
         self.out.push('\n');
     }

@@ -15,7 +15,7 @@ use go_flags::{
 };
 use key_view::{children::top, decode::paint::Screen, keyspace::Keyspace};
 
-use crate::session::Session;
+use crate::{session::Session, source};
 use history::{diff, log};
 use tree::{OutputStyle, View, du, ls, walk};
 
@@ -29,8 +29,13 @@ fn run(invocation: &Invocation) -> Outcome {
         Format::Json if name != "tree" => true,
         _ => return Err(Format::unsupported(session.flags.text("write-out"))),
     };
-    let keys = Keyspace { client: session.client()?, timeout: session.timeout(), revision: 0 };
-    let view = View { keys, style: OutputStyle { screen: Screen::stdout(), json } };
+    let style = OutputStyle { screen: Screen::stdout(), json };
+    if name == "diff" && diff::compares_sources(&session.flags)? {
+        return diff::sources(&session, style, path.unwrap_or_default());
+    }
+    // The shell can leave its first prefix.
+    let range = source::below(path.filter(|_| name != "shell").unwrap_or_default());
+    let view = View { keys: source::keyspace(&session, &range)?, style };
     if name == "shell" {
         return shell::run(invocation, &session, view, path);
     }
@@ -50,7 +55,7 @@ fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
         ([], _) => None,
         _ => return Err(Failure::bad_args(format!("{name} expects at most one prefix"))),
     };
-    if name == "diff" {
+    if name == "diff" && !diff::compares_sources(&invocation.flags)? {
         diff::revisions_to_compare(&invocation.flags, 0)?;
     }
     Ok(path)

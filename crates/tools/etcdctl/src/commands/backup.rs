@@ -1,26 +1,27 @@
 //! `backup`: commands for continuous backup (docs/operate/backup.md). Some query running members,
 //! and some read object storage directly. The v2 tool has an unrelated command with the same name.
 
-mod apply;
 mod bucket;
-mod changes;
 mod deletions;
+mod earlier;
 mod history;
 mod members;
-mod object;
-mod pattern;
-mod quotas;
 mod restore_keys;
 mod restore_namespace;
-mod source;
 
 use go_flags::{
     Command, Group,
     flag::{Flag, Kind},
 };
-use restore_cli::{FROM, KEY_FILE, TIMELINE};
+use restore_cli::{KEY_FILE, TIMELINE};
 
 use super::endpoint::CLUSTER;
+
+const FROM: Flag = Flag::new(
+    "from",
+    Kind::Text,
+    "URL of the backup, in the same form as the server's --backup-url (default $ETCDCTL_BACKUP_URL)",
+);
 
 pub(crate) static COMMAND: Command = Command::parent(
     "backup <subcommand>",
@@ -82,5 +83,8 @@ pub(crate) static COMMAND: Command = Command::parent(
         &history::COMMAND,
     ],
 )
-.long("Manages the continuous backup that members write when they run with --backup-url")
+.long(
+    "Manages the continuous backup that members write when they run with --backup-url.\n\
+     ETCDCTL_BACKUP_URL and ETCDCTL_BACKUP_ENCRYPTION_KEY are the defaults of --from and --encryption-key.",
+)
 .group(Group::Own);

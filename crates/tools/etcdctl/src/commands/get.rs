@@ -23,23 +23,25 @@ use key_view::{
         paint::Screen,
         print::{DECODE, MANAGED_FIELDS, Printer, REVEAL, style},
     },
-    keyspace::decoded,
+    keyspace::{Origin, decoded, read_stored},
 };
 use printer::{Display, Output};
 
 use crate::{
     browser::history::revision,
     session::{Session, print_line},
+    source::{self, with_source},
 };
 
 pub(crate) static COMMAND: Command =
     Command::new("get [options] <key> [range_end]", "Reads a key or a range of keys", run)
         .example(
             "  etcdctl get greeting\n  \
-     etcdctl get --prefix /app/ --keys-only",
+     etcdctl get --prefix /app/ --keys-only\n  \
+     etcdctl get /registry/pods/shop/web --decode --from snapshot.db",
         )
         .group(Group::KeyValue)
-        .flags(&[
+        .flags(with_source![
             CONSISTENCY,
             Flag::new(
                 "order",
@@ -113,15 +115,20 @@ fn run(invocation: &Invocation) -> Outcome {
     if is_extended(&session.flags) {
         return run_extended(&session, request);
     }
-    let response = read(&session, &session.timed_client()?, request)?;
+    let origin = source::keyspace(&session, &source::range_in(&request))?.origin;
+    let response = read(&session, &origin, request)?;
     display(&session.flags, session.display())?.print(&Output::Get(&response))
 }
 
 fn read(
     session: &Session,
-    client: &client::Client,
+    origin: &Origin,
     request: RangeRequest,
 ) -> Result<RangeResponse, client::Error> {
+    let client = match origin {
+        Origin::Cluster(client) => client.with_timeout(session.timeout()),
+        Origin::Stored(keys) => return read_stored(keys, &request),
+    };
     match session.flags.bool("stream") {
         true => session.run(client.range_collected(request)),
         false => session.run(client.range(request)),
@@ -287,7 +294,7 @@ fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
 
     let revisions = revisions(flags, request.revision)?;
     let several = flags.changed(AT_REV.name);
-    let client = session.client()?;
+    let origin = source::keyspace(session, &source::range_in(&request))?.origin;
     let screen = Screen::stdout();
     let mut decoder = style.map(|style| Printer {
         style,
@@ -299,9 +306,8 @@ fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
 
     let mut failed = false;
     for revision in revisions {
-        let client = client.with_timeout(session.timeout());
         let request = RangeRequest { revision, ..request.clone() };
-        let response = match read(session, &client, request) {
+        let response = match read(session, &origin, request) {
             Ok(response) => response,
             Err(error) if several => {
                 eprintln!("revision {revision}: {error}");

@@ -2,6 +2,7 @@
 //! them.
 
 mod alarm;
+mod apply;
 mod arguments;
 mod auth;
 mod autopilot;
@@ -14,9 +15,11 @@ mod doctor;
 mod downgrade;
 mod elect;
 mod endpoint;
+mod export;
 mod finalize_migration;
 pub(crate) mod get;
 mod help;
+mod import;
 mod lease;
 mod lock;
 mod make_mirror;
@@ -71,6 +74,8 @@ pub(crate) static ROOT: Command = Command::parent(
         &browser::history::log::COMMAND,
         &browser::history::diff::COMMAND,
         &browser::shell::COMMAND,
+        &export::COMMAND,
+        &import::COMMAND,
         &backup::COMMAND,
         &doctor::COMMAND,
         &autopilot::COMMAND,

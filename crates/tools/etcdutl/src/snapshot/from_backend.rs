@@ -22,10 +22,11 @@ use repair::readers::{
 };
 use restore::{
     copy::Rows,
+    place::{Place, data_dir_of, in_use},
     snapshot::{explain_torn, is_backend, open_backend},
 };
 use restore_cli::REPORTER;
-use vfs::os::{FlockOperation, Lockable, OsFs};
+use vfs::os::OsFs;
 use wal::Wal;
 
 use super::create::Restore;
@@ -53,49 +54,6 @@ impl Gap {
     }
 }
 
-/// Where a backend's file is.
-pub(crate) enum Place {
-    /// A member has it open.
-    Running,
-    /// It is in the data directory of a member, which cannot start while this lives.
-    Stopped {
-        dir: DataDir,
-        _lock: Option<Lockable>,
-    },
-    Copied,
-}
-
-impl Place {
-    pub(crate) fn of(file: &Path) -> Result<Place, Failure> {
-        let Some(root) = open::data_dir_of(file) else { return Ok(Place::Copied) };
-        let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
-        let path = file.canonicalize().map_err(|error| io("stat", file, &error))?;
-        let path = path.with_file_name("LOCK");
-
-        let lock = match File::open(&path) {
-            Ok(lock) => Lockable::new(lock),
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(io("open", &path, &error));
-            }
-            Err(_) if dir.wal().exists() => return Ok(Place::Stopped { dir, _lock: None }),
-            // A copy may have kept the directories of its path.
-            Err(_) => return Ok(Place::Copied),
-        };
-        match lock.flock(FlockOperation::NonBlockingLockShared) {
-            Ok(true) => Ok(Place::Stopped { dir, _lock: Some(lock) }),
-            Ok(false) => Ok(Place::Running),
-            Err(error) => Err(io("lock", &path, &error)),
-        }
-    }
-}
-
-pub(crate) fn in_use(file: &Path) -> Failure {
-    Failure::error(format!(
-        "{} is in use by another process: stop the member first, or use `etcdctl snapshot save`",
-        file.display()
-    ))
-}
-
 /// Returns the backend's file if `path` is that file, a copy of it, its directory, or etcd's older
 /// database next to it.
 pub(crate) fn file_of(path: &Path) -> Option<PathBuf> {
@@ -121,7 +79,7 @@ pub(super) fn restore(
             file.display()
         )));
     }
-    if let Some(dir) = open::data_dir_of(file).map(|root| DataDir::new(&root, None))
+    if let Some(dir) = data_dir_of(file).map(|root| DataDir::new(&root, None))
         && !dir.has_current_backend()
     {
         let db = dir.snap().join(engine::DB_NAME);
@@ -190,7 +148,7 @@ fn read(file: &Path, place: &Place, is_alone: bool, work: &Path) -> Result<Data,
             let backend = BackendFile::open(&copy_into(file, work)?);
             let backend = backend.map_err(|error| explain_torn(file, error))?;
             if !backend.is_proven {
-                return Err(in_use(file));
+                return Err(in_use(file).into());
             }
             without_wal(backend, "the member is running", COPY_LOSS)
         }

@@ -48,7 +48,7 @@ pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     }
 
     // Unlike a snapshot, a member's own file shows which user the member runs as.
-    let is_of_member = backend.is_some() || open::data_dir_of(&config.snapshot).is_some();
+    let is_of_member = backend.is_some() || restore::place::data_dir_of(&config.snapshot).is_some();
     creation.finish(if is_of_member { owner(&config.snapshot) } else { 0 })
 }
 

@@ -89,7 +89,7 @@ pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
         };
         summary.add_bucket(name.key, &bucket)?;
     }
-    open::check_hash(path)?;
+    snapshot::check_hash(path, REPORTER)?;
     Ok(Status::new(&summary, db.size(), version.as_deref()))
 }
 

@@ -1,14 +1,20 @@
-//! `diff`: shows the changes under a prefix between two revisions.
+//! `diff`: shows the changes under a prefix between two revisions, or between two sources.
 //!
 //! The keys of both revisions are read in order, without values. Values are read only for the keys
-//! that changed, and for short gaps between them.
+//! that changed, and for short gaps between them. The revisions of two sources may be unrelated, so
+//! all their values are compared.
 
 use std::io::Write;
 
+use backup::plan::{Selection, Target};
 use go_flags::{
     Command, Group,
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
+};
+use key_copy::{
+    changes::{self, next_pair},
+    source::{Source, prefixed},
 };
 use key_view::{
     changes::{Change, Changes},
@@ -24,26 +30,32 @@ use key_view::{
 };
 
 use super::revision;
-use crate::browser::{
-    self,
-    tree::{OutputStyle, ls::name_node},
+use crate::{
+    browser::{
+        self,
+        tree::{OutputStyle, ls::name_node},
+    },
+    session::Session,
+    source::{self, FROM, Stored, TO},
 };
 
 pub(crate) static COMMAND: Command = Command::new(
     "diff [options] [prefix]",
-    "Shows what changed between two revisions",
+    "Shows what changed between two revisions or snapshots",
     browser::run,
 )
 .long(
     "Shows which keys with the prefix were added (+), removed (-) or changed (~) \
-             between two\nrevisions, and how their values changed.",
+             between two\nrevisions, and how their values changed. Without --rev, it compares the source in --from \
+             with that\nin --to. The cluster takes the place of the one that is not given.",
 )
 .example(
     "  etcdctl diff --rev 3 --rev 4 /app/\n  \
-     etcdctl diff --rev 3 /app/    # up to the current revision",
+     etcdctl diff --rev 3 /app/    # up to the current revision\n  \
+     etcdctl diff /app/ --from monday.db --to tuesday.db",
 )
 .group(Group::Own)
-.flags(&[
+.flags(crate::source::with_source![
     Flag::new(
         "rev",
         Kind::List,
@@ -55,6 +67,7 @@ pub(crate) static COMMAND: Command = Command::new(
         .short('b'),
     REVEAL,
     MANAGED_FIELDS,
+    TO,
 ]);
 
 /// Returns the two revisions to compare, where 0 is the current one. Without `--rev`, compares
@@ -64,7 +77,9 @@ pub(crate) fn revisions_to_compare(flags: &Flags, past: i64) -> Result<(i64, i64
         flags.list("rev").iter().map(|text| revision(text)).collect();
     match revisions?[..] {
         [] if past != 0 => Ok((past, 0)),
-        [] => Err(Failure::bad_args("diff requires a revision to compare with: use --rev")),
+        [] => Err(Failure::bad_args(
+            "diff requires a revision or a source to compare with: use --rev or --from",
+        )),
         [from] => Ok((from, 0)),
         [from, to] => Ok((from, to)),
         _ => Err(Failure::bad_args("diff accepts at most two revisions")),
@@ -107,11 +122,76 @@ pub(crate) async fn diff<R: Read>(
         run = changes.next_run().await?;
     }
 
+    summarize(style, counts, out)
+}
+
+/// Returns whether the flags select two sources, and not two revisions of one.
+pub(crate) fn compares_sources(flags: &Flags) -> Result<bool, Failure> {
+    match (flags.changed("rev"), flags.changed(TO.name)) {
+        (true, true) => Err(Failure::bad_args("--rev and --to cannot be used together")),
+        (has_revisions, has_to) => Ok(has_to || !has_revisions && flags.changed(FROM.name)),
+    }
+}
+
+/// Prints the keys whose values differ between `--from` and `--to`.
+pub(crate) fn sources(session: &Session, style: OutputStyle, prefix: &[u8]) -> Outcome {
+    let flags = &session.flags;
+    let range = source::below(prefix);
+    let open = |stored: Option<Stored>| match stored {
+        Some(stored) => stored.open(&range).map(Source::stored),
+        None => source::cluster(session, range.start()).map(|(source, _)| source),
+    };
+    let latest = Selection::new(Target::Latest, restore::now_ms());
+    let to = flags.changed(TO.name).then(|| Stored::named(&TO, flags, latest)).transpose()?;
+    // The cluster is read last, because it may compact its revision meanwhile.
+    let (from, to) = match Stored::from_flags(flags)? {
+        None => open(to).and_then(|to| Ok((open(None)?, to)))?,
+        from => (open(from)?, open(to)?),
+    };
+
+    let show = (!flags.bool("brief")).then(|| Show::from_flags(flags));
+    let mut out = printer::buffered_stdout();
+    let mut counts = [0_u64; 3];
+    let mut before = from.range(prefixed(prefix));
+    let mut after = to.range(prefixed(prefix));
+    while let Some(pair) = next_pair(&mut before, &mut after)? {
+        if pair.differs() {
+            changed(style, &pair, show, &mut out)?;
+            counts[kind(pair.values()) as usize] += 1;
+        }
+    }
+    summarize(style, counts, &mut out)?;
+    Ok(out.flush()?)
+}
+
+fn summarize(
+    style: OutputStyle,
+    [added, removed, changed]: [u64; 3],
+    out: &mut dyn Write,
+) -> Outcome {
     if !style.json {
-        let [added, removed, changed] = counts;
         writeln!(out, "{added} added, {removed} removed, {changed} changed")?;
     }
     Ok(())
+}
+
+/// Prints a key that differs, and unless `show` is `None` its values.
+pub(crate) fn changed(
+    style: OutputStyle,
+    pair: &changes::Change,
+    show: Option<Show>,
+    out: &mut dyn Write,
+) -> Outcome {
+    let values = if show.is_some() { pair.values() } else { (None, None) };
+    write(style, kind(pair.values()), pair.key(), values, show.unwrap_or_default(), out)
+}
+
+fn kind(values: (Option<&[u8]>, Option<&[u8]>)) -> Change {
+    match values {
+        (None, _) => Change::Added,
+        (_, None) => Change::Removed,
+        _ => Change::Changed,
+    }
 }
 
 /// Prints the difference between two values of a key. `None` means that the key does not exist.
@@ -122,12 +202,7 @@ pub(crate) fn difference(
     show: Show,
     out: &mut dyn Write,
 ) -> Outcome {
-    let change = match (before, after) {
-        (None, _) => Change::Added,
-        (_, None) => Change::Removed,
-        _ => Change::Changed,
-    };
-    write(style, change, key, (before, after), show, out)
+    write(style, kind((before, after)), key, (before, after), show, out)
 }
 
 fn write(

@@ -1,7 +1,8 @@
 //! `history`: shows each version of a key that has not been compacted, with its changes.
 //!
 //! This uses a watch from the oldest revision, because reads at past revisions cannot find
-//! deletions. The version that the last compaction kept comes first.
+//! deletions. The version that the last compaction kept comes first. The index of a stored state
+//! lists the versions directly.
 
 use std::{collections::VecDeque, io::Write, time::Duration};
 
@@ -21,7 +22,7 @@ use key_view::{
         text, value_node,
     },
     diff::ChangeTag,
-    keyspace::{Keyspace, Read, decoded, get},
+    keyspace::{Keyspace, Origin, Read, decoded, get},
     lines,
 };
 
@@ -42,7 +43,7 @@ pub(crate) static COMMAND: Command = Command::new(
 )
 .example("  etcdctl history /app/color")
 .group(Group::Own)
-.flags(&[LIMIT, BRIEF, REVEAL, MANAGED_FIELDS, REV]);
+.flags(crate::source::with_source![LIMIT, BRIEF, REVEAL, MANAGED_FIELDS, REV]);
 
 pub(crate) const LIMIT: Flag =
     Flag::new("limit", Kind::Uint, "show only this many of the latest versions (0 means all)")
@@ -196,6 +197,20 @@ async fn replay(keys: &Keyspace, key: &[u8], mut take: impl FnMut(Version) -> Ou
     let response = keys.range(client::kv::get(key.to_vec())).await?;
     let now = response.header.unwrap_or_default().revision;
     let end = if keys.revision == 0 { now } else { keys.revision.min(now) };
+    if let Origin::Stored(stored) = &keys.origin {
+        let compacted = stored.compact_revision();
+        for revision in stored.revisions_of(key, end) {
+            let is_kept = revision <= compacted;
+            match get(keys, key, revision.max(compacted)).await? {
+                Some(kv) if is_kept => take(Version::Kept { kv, compacted })?,
+                Some(kv) => take(Version::Put(kv))?,
+                None if is_kept => {}
+                None => take(Version::Deleted(revision))?,
+            }
+        }
+        return Ok(());
+    }
+
     let last = decoded(&response)?.pop().map(|kv| kv.mod_revision);
     let mut start = 1;
     loop {
@@ -204,7 +219,7 @@ async fn replay(keys: &Keyspace, key: &[u8], mut take: impl FnMut(Version) -> Ou
             start_revision: start,
             ..WatchCreateRequest::default()
         };
-        let watcher = keys.client.require_leader().watch(request).await;
+        let watcher = keys.client()?.require_leader().watch(request).await;
         let compacted = follow(watcher, keys.timeout, end, last, &mut take).await?;
         let Some(compacted) = compacted else { return Ok(()) };
         if compacted >= end {

@@ -7,7 +7,10 @@ use std::{process::ExitCode, rc::Rc, time::Duration};
 
 use client::client::Client;
 use go_flags::{exit::Failure, format::Format};
-use key_view::{decode::paint::Screen, keyspace::Keyspace};
+use key_view::{
+    decode::paint::Screen,
+    keyspace::{Keyspace, Origin},
+};
 use tokio::runtime::Runtime;
 
 use super::{
@@ -52,7 +55,11 @@ fn connect<'a>(runtime: &'a Runtime, sh: &mini_sh::Shell) -> Result<Shell<'a>, F
         variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.clone())
     });
     let client = runtime.block_on(Client::new(Spec::from_flags(&flags)?.config()?))?;
-    let keys = Keyspace { client, timeout: flags.duration("command-timeout"), revision: 0 };
+    let keys = Keyspace {
+        origin: Origin::Cluster(client),
+        timeout: flags.duration("command-timeout"),
+        revision: 0,
+    };
     let view = View { keys, style: OutputStyle { screen: Screen::stdout(), json: false } };
     let display = Display { format: Format::Simple, hex: false, value_only: false };
     let etcdctl = Rc::new(Etcdctl::InSh(sh.clone()));

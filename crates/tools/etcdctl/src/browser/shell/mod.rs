@@ -67,7 +67,7 @@ pub(crate) static COMMAND: Command = Command::new(
               etcdctl shell /registry/pods -c 'ls; cat default/web-1'",
 )
 .group(Group::Own)
-.flags(&[
+.flags(crate::source::with_source![
     Flag::new("command", Kind::Text, "run these commands, separated by ';', and exit").short('c'),
     Flag::new("echo", Kind::Bool, "print the prompt and each command before its output"),
     REV,
@@ -220,6 +220,8 @@ impl Shell<'_> {
                     return Err(Failure::bad_args(text));
                 }
             };
+            // The command would reach the cluster, although the shell shows something else.
+            self.place.view.keys.client()?;
             let outcome = self.place.etcdctl.run(words, output.take());
             pass_signal(self.runtime);
             return outcome.map(|()| false);

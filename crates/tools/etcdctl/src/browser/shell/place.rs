@@ -55,8 +55,9 @@ impl Place {
         }
     }
 
-    /// Fails while the shell is viewing a past revision.
+    /// Fails while the shell is viewing a stored state or a past revision.
     pub(super) fn writable(&self) -> Outcome {
+        self.view.keys.client()?;
         match self.view.keys.revision {
             0 => Ok(()),
             revision => Err(Failure::bad_args(format!(

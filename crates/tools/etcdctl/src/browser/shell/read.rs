@@ -7,6 +7,7 @@ use go_flags::{
     Invocation,
     exit::{Failure, Outcome},
 };
+use key_copy::pattern::glob;
 use key_view::{
     children::prefix_of,
     decode::{
@@ -167,39 +168,6 @@ fn is_match(pattern: &[u8], key: &[u8]) -> bool {
         .chain(key.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(at, _)| at + 1));
     let mut tails = starts.map(|at| &key[at..]).filter(|tail| slashes(tail) == parts);
     pattern.first() == Some(&b'/') && glob(pattern, key) || tails.any(|tail| glob(pattern, tail))
-}
-
-/// Returns whether `pattern` matches all of `text`. `*` matches any bytes and `?` matches one, but
-/// neither matches `/`. Backtracking to the last `*` is sufficient.
-pub(crate) fn glob(pattern: &[u8], text: &[u8]) -> bool {
-    let mut p = 0;
-    let mut t = 0;
-    let mut star = None;
-    while t < text.len() {
-        match pattern.get(p) {
-            Some(b'*') => {
-                star = Some((p, t));
-                p += 1;
-            }
-            Some(b'?') if text[t] != b'/' => {
-                p += 1;
-                t += 1;
-            }
-            Some(byte) if *byte == text[t] && *byte != b'?' => {
-                p += 1;
-                t += 1;
-            }
-            _ => match star {
-                Some((at, from)) if text[from] != b'/' => {
-                    star = Some((at, from + 1));
-                    p = at + 1;
-                    t = from + 1;
-                }
-                _ => return false,
-            },
-        }
-    }
-    pattern[p..].iter().all(|byte| *byte == b'*')
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use go_text::quote::quote;
 use key_view::{
     children::{prefix_of, top},
     decode::print::{MANAGED_FIELDS, REVEAL},
-    keyspace::{Read, range_of},
+    keyspace::{Keyspace, Read, range_of},
 };
 
 use super::{place::Place, read, watching, write};
@@ -24,6 +24,7 @@ use crate::{
         tree::{du, ls, nothing_at, walk},
     },
     commands::{get, put},
+    source,
 };
 
 const FORCE: Flag =
@@ -158,6 +159,7 @@ pub(super) async fn run(
 ) -> Result<Step, Failure> {
     let flags = &invocation.flags;
     let args = &invocation.args;
+    source::refuse(invocation, "the shell")?;
     match invocation.command().name() {
         name @ ("ls" | "tree" | "du" | "diff") => {
             let path = place.argument(args)?;
@@ -209,9 +211,10 @@ fn any_key(prefix: &[u8]) -> RangeRequest {
 
 async fn rev(place: &mut Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
     let keys = &mut place.view.keys;
+    let current = Keyspace { revision: 0, ..keys.clone() };
     let revision = match args {
         [] => {
-            let now = keys.call().range(any_key(&place.at)).await?;
+            let now = current.range(any_key(&place.at)).await?;
             let now = now.header.unwrap_or_default().revision;
             match keys.revision {
                 0 => writeln!(out, "current revision: {now}")?,
@@ -224,7 +227,7 @@ async fn rev(place: &mut Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcom
         _ => return Err(Failure::bad_args("rev expects one revision, or `now`")),
     };
     // This fails for a compacted or future revision.
-    keys.call().range(RangeRequest { revision, ..any_key(&place.at) }).await?;
+    current.range(RangeRequest { revision, ..any_key(&place.at) }).await?;
     keys.revision = revision;
     Ok(())
 }
@@ -239,7 +242,7 @@ pub(super) fn help(about: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
         )));
     };
     let text = if verb.long.is_empty() { verb.short } else { verb.long };
-    let mut flags: Vec<_> = verb.flags.iter().collect();
+    let mut flags: Vec<_> = verb.flags.iter().filter(|flag| !source::selects(flag)).collect();
     flags.push(&go_flags::flag::HELP);
     write!(out, "{}\n\n{text}\n\n{}", verb.usage, flag_usages(&flags, verb.name()))?;
     Ok(())

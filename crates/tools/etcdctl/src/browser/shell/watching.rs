@@ -42,7 +42,7 @@ pub(super) async fn watch(place: &Place, invocation: &Invocation, out: &mut dyn 
         ..WatchCreateRequest::default()
     };
     let mut left = Some(flags.uint("count")).filter(|count| *count > 0);
-    let mut watcher = place.view.keys.client.require_leader().watch(request).await;
+    let mut watcher = place.view.keys.client()?.require_leader().watch(request).await;
     while let Some(response) = watcher.next().await {
         if let Some(error) = response.error() {
             return Err(error.into());

@@ -48,7 +48,7 @@ pub(super) async fn put(place: &Place, invocation: &Invocation, out: &mut dyn Wr
     let mut args = args.to_vec();
     args[0] = place.resolve(&args[0]);
     let request = put::request(flags, &args, || None)?;
-    let response = place.view.keys.call().put(request).await?;
+    let response = place.view.keys.call()?.put(request).await?;
     place.display.write(&Output::Put(&response), out)
 }
 
@@ -121,12 +121,12 @@ pub(super) async fn delete(place: &Place, deletion: Deletion, out: &mut dyn Writ
     for (key, range_end) in deletion.ranges {
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
         if deletion.revision == 0 {
-            deleted += place.view.keys.call().delete_range(request).await?.deleted;
+            deleted += place.view.keys.call()?.delete_range(request).await?.deleted;
             continue;
         }
         let compare = not_newer(&request, deletion.revision);
         let delete = vec![delete_op(request)];
-        let response = place.view.keys.call().txn(txn(vec![compare], delete, Vec::new())).await?;
+        let response = place.view.keys.call()?.txn(txn(vec![compare], delete, Vec::new())).await?;
         if !response.succeeded {
             let text = format!(
                 "stopped because another client modified the keys after they were counted; \
@@ -284,7 +284,7 @@ impl Copier<'_> {
                 ops.push(delete_op(DeleteRangeRequest { key, ..Default::default() }));
             }
         }
-        let response = self.place.view.keys.call().txn(txn(compare, ops, Vec::new())).await?;
+        let response = self.place.view.keys.call()?.txn(txn(compare, ops, Vec::new())).await?;
         if response.succeeded {
             return Ok(());
         }

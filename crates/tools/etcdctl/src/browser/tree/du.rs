@@ -37,7 +37,7 @@ pub(crate) static COMMAND: Command = Command::new(
 )
 .example("  etcdctl du --depth=2 /")
 .group(Group::Own)
-.flags(&[
+.flags(crate::source::with_source![
     Flag::new("depth", Kind::Uint, "number of prefix levels to report").short('L').default("1"),
     Flag::new("bytes", Kind::Bool, "show exact sizes in bytes").short('b'),
     REV,

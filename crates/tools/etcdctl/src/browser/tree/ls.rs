@@ -35,7 +35,7 @@ pub(crate) static COMMAND: Command = Command::new(
 )
 .example("  etcdctl ls /app/")
 .group(Group::Own)
-.flags(&[LONG, REV]);
+.flags(crate::source::with_source![LONG, REV]);
 
 const LONG: Flag = Flag::new(
     "long",

@@ -33,7 +33,10 @@ pub(crate) static COMMAND: Command = Command::new(
 )
 .example("  etcdctl tree /")
 .group(Group::Own)
-.flags(&[Flag::new("depth", Kind::Uint, "number of levels to show (0 means all)").short('L'), REV]);
+.flags(crate::source::with_source![
+    Flag::new("depth", Kind::Uint, "number of levels to show (0 means all)").short('L'),
+    REV
+]);
 
 /// Converts `--depth` to a number of levels. 0 means the maximum.
 pub(crate) fn depth(flag: u64) -> usize {

@@ -19,7 +19,7 @@ use go_text::{duration, size};
 use restore::State;
 
 use super::members::with_live_timeline;
-use crate::session::Session;
+use crate::{session::Session, source};
 use printer::{Record, Records, Value};
 
 /// Without `--max-age`, a backup that is older than this gets a warning.
@@ -27,7 +27,7 @@ const OLD: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) fn ls(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let fetch = restore_cli::open(&session.flags)?;
+    let fetch = source::backup(&session.flags)?;
     go_flags::lost::no_arguments(invocation)?;
     let catalog = fetch.catalog()?;
     let rows = rows(&catalog);
@@ -114,7 +114,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     if flags.signed_duration("max-age").nanos() < 0 {
         return Err(Failure::bad_args("--max-age must not be negative"));
     }
-    let fetch = restore_cli::open(flags)?;
+    let fetch = source::backup(flags)?;
     go_flags::lost::no_arguments(invocation)?;
     let began = Instant::now();
     let began_ms = restore::now_ms();
@@ -173,7 +173,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         time(took_ms),
     );
     Records::One(&record, &text).print(session.format)?;
-    if catalog.key(plan.timeline) == Some(0) && !flags.text("encryption-key").is_empty() {
+    if catalog.key(plan.timeline) == Some(0) && !source::key_file(flags)?.is_empty() {
         eprintln!(
             "Warning: this state of the backup is not encrypted, so --encryption-key was not needed; \
              anybody who can read the storage can read the data. To encrypt the backup, start all \

@@ -18,9 +18,10 @@ use backup::{
 };
 use bytes::Bytes;
 use go_flags::exit::Failure;
+use key_copy::{list, object::Object, source::Source};
 use restore::{Fetch, State};
 
-use super::{apply, object::Object, source::Source};
+use crate::source::below;
 
 /// How far [`Search::last`] looks beyond the period in which it starts.
 const REACH_MS: u64 = 24 * 60 * 60 * 1000;
@@ -149,7 +150,7 @@ impl<'a> Search<'a> {
         if !others.is_empty() {
             text += &format!(
                 "\nNo state before the deletion of these objects was found{why}:{}",
-                apply::list(&others)
+                list(&others)
             );
         }
         text
@@ -209,7 +210,7 @@ impl<'a> Search<'a> {
             drop(state);
             state = self.replay(number, full.index, &mut |_| {})?;
         }
-        let start = Source::backup(&state)?;
+        let start = Source::stored(state.keys(&below(b""))?);
         let mut deletions = Vec::new();
         let mut is_active = HashMap::new();
         for (key, list) in versions {
@@ -240,7 +241,7 @@ pub(super) fn advice(mut deletions: Vec<Deletion>, verb: &str) -> String {
             "\nTo restore the state before {}, {verb} --revision {}:{}",
             Moment(first.time_ms),
             first.revision - 1,
-            apply::list(&keys)
+            list(&keys)
         );
     }
     if !deletions.is_empty() {

@@ -3,7 +3,7 @@
 
 use std::{collections::HashSet, io::Write};
 
-use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
+use api::{event::EventKind, ids::RaftIndex, kv::KeyValue, range::KeyRange};
 use backup::{
     catalog::Catalog,
     lineage,
@@ -16,6 +16,10 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use key_copy::{
+    object::{Object, decode},
+    source::Source,
+};
 use key_view::decode::{
     Show, Style,
     paint::Screen,
@@ -23,14 +27,10 @@ use key_view::decode::{
     text,
 };
 use restore::{Fetch, State};
-use restore_cli::{FROM, KEY_FILE, TIMELINE};
+use restore_cli::{KEY_FILE, TIMELINE};
 use serde_json::json;
 
-use super::{
-    apply,
-    object::{Object, decode},
-    source::Source,
-};
+use super::{super::apply, FROM};
 use crate::{
     browser::{
         history::{
@@ -40,6 +40,7 @@ use crate::{
         tree::OutputStyle,
     },
     session::Session,
+    source,
 };
 
 pub(super) static COMMAND: Command = Command::new(
@@ -170,7 +171,7 @@ fn run(invocation: &Invocation) -> Outcome {
         })?,
     };
     let limit = usize::try_from(flags.uint("limit")).unwrap_or(0);
-    let found = read(&session, &restore_cli::open(flags)?, key, since_ms)?;
+    let found = read(&session, &source::backup(flags)?, key, since_ms)?;
     let versions = &found.list;
     if versions.is_empty() {
         found.check(limit)?;
@@ -227,9 +228,9 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
         let plan =
             |index| catalog.timelines[&timeline].plan_from(timeline, full, Target::Index(index));
         let mut replay = || -> Result<(i64, u64), restore::Error> {
-            let kv = Source::backup(&State::temporary(fetch, &plan(full.index))?)
-                .and_then(|source| source.get(key))
-                .map_err(restore::Error::other)?;
+            let range = KeyRange::Single(Bytes::copy_from_slice(key));
+            let keys = State::temporary(fetch, &plan(full.index))?.keys(&range)?;
+            let kv = Source::stored(keys).get(key).map_err(restore::Error::other)?;
             versions.add(Version {
                 index: full.index,
                 revision: kv.as_ref().map_or(full.revision, |kv| kv.mod_revision),

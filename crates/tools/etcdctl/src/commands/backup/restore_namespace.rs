@@ -16,9 +16,13 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use key_copy::{
+    changes::Change,
+    pattern::{EXCLUDE, Exclusions},
+    source::Source,
+};
 use key_view::decode::text;
-use restore::State;
-use restore_cli::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
+use restore_cli::{AT, INDEX, KEY_FILE, REVISION, TIMELINE};
 use serde_json::{Value, json};
 
 use self::{
@@ -26,16 +30,14 @@ use self::{
     plan::{Action, Plan},
 };
 use super::{
-    apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
-    changes::Change,
+    super::apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
     deletions::Search,
-    members::with_live_timeline,
-    pattern::{EXCLUDE, Exclusions},
-    source::{Source, restored},
+    earlier::{self, FROM, restored},
 };
 use crate::{
     confirm::is_confirmed,
     session::{Session, print_line},
+    source::{self, Stored},
 };
 
 pub(super) static COMMAND: Command = Command::new(
@@ -45,12 +47,15 @@ pub(super) static COMMAND: Command = Command::new(
 )
 .long(
     "Restores a Kubernetes namespace and its objects, including custom resources, with their original\n\
-     UIDs. By default it uses the last state before the namespace was deleted or marked for deletion.\n\
-     The command shows a summary and asks for confirmation. It writes only objects that are missing,\n\
-     so it can be run again after an interruption. Events and keys with leases are left out.\n\
+     UIDs. Of a backup, it uses the last state before the namespace was deleted or marked for deletion by\n\
+     default. The command shows a summary and asks for confirmation. It writes only objects that are\n\
+     missing, so it can be run again after an interruption. Events and keys with leases are left out.\n\
      Stop kube-controller-manager and any operators before you confirm.",
 )
-.example("  etcdctl backup restore-namespace shop --from s3://backups/prod")
+.example(
+    "  etcdctl backup restore-namespace shop --from s3://backups/prod\n  \
+     etcdctl backup restore-namespace shop --from snapshot.db",
+)
 .flags(&[
     AT,
     REVISION,
@@ -75,6 +80,16 @@ const CONTROLLERS: &str = "Stop kube-controller-manager and any operators that m
     before the restore, and start them afterwards. A running controller can see an owner before its \
     dependents, and replace them with new objects. Leave kube-apiserver running.";
 
+/// The state from which the namespace is restored.
+#[derive(Clone, Copy)]
+struct Point {
+    revision: i64,
+    /// A file has no times.
+    time_ms: Option<u64>,
+    /// The time of the deletion, if the state was found by searching for that.
+    deleted_ms: Option<u64>,
+}
+
 fn run(invocation: &Invocation) -> Outcome {
     let [name] = invocation.args.as_slice() else {
         return Err(Failure::bad_args("backup restore-namespace expects exactly one namespace"));
@@ -82,40 +97,53 @@ fn run(invocation: &Invocation) -> Outcome {
     let flags = &invocation.flags;
     let layout = Layout::new(flags.text("etcd-prefix"), name)?;
     let exclusions = Exclusions::from_flags(flags)?;
-    let selection = restore_cli::selection(flags)?;
     let asks = apply::will_ask(flags)?;
     let session = Session::open(invocation)?;
     let json = apply::is_json(&session)?;
-    let fetch = restore_cli::open(&session.flags)?;
-    let selection = with_live_timeline(&session, &fetch.catalog()?, selection);
+    let stored = earlier::select(&session)?;
 
     let key = layout.namespace_key();
-    let cluster = || Source::cluster(&session, key.as_bytes()).map(|(source, _)| source);
+    let cluster = || source::cluster(&session, key.as_bytes()).map(|(source, _)| source);
     let exists = plan::check_cluster(&layout, &cluster()?)?;
-    let selected = match selection.target {
-        Target::Latest => None,
-        _ => Some(restored(&session, &fetch, selection, key.as_bytes())?),
-    };
     let is_reported = |key: &[u8]| deletion::is_reported(&layout, key);
-    let mut search = Search::new(&fetch, &selection, vec![key.clone().into()], &is_reported)?;
-    let (found, state) = match selected {
-        Some(state) => (None, state),
-        None => deletion::find(&mut search, &selection, &session.flags, &layout, !exists)
-            .map(|(found, state)| (Some(found), state))?,
+    let range = source::below(layout.root.as_bytes());
+    let mut search = None;
+    let mut found = None;
+    let (keys, time_ms) = match &stored {
+        Stored::File(path, revision) => (source::open_file(path, *revision, &range)?, None),
+        Stored::Backup(fetch, selection) => {
+            let selected = (selection.target != Target::Latest)
+                .then(|| restored(&session, fetch, *selection, key.as_bytes()))
+                .transpose()?;
+            let keys = vec![key.clone().into()];
+            let search = search.insert(Search::new(fetch, selection, keys, &is_reported)?);
+            let state = match selected {
+                Some(state) => state,
+                None => {
+                    let (deletion, state) =
+                        deletion::find(search, selection, &session.flags, &layout, !exists)?;
+                    found = Some(deletion);
+                    state
+                }
+            };
+            (state.keys(&range)?, Some(state.progress.time_ms))
+        }
     };
     let deleted_ms = found.as_ref().map(|of| of.at.time_ms);
+    let point = Point { revision: keys.revision, time_ms, deleted_ms };
+
     let now = cluster()?;
-    let then = Source::backup(&state)?;
+    let then = Source::stored(keys);
     let mut plan = Plan::new(&layout, &now, &then, &exclusions)?;
     let count = plan.restored().count();
     let outside = outside::warnings(&layout, &plan, &now, &then)?;
-    let deletions = deletion::warnings(&mut search, &layout, found.as_ref(), &plan);
+    let deletions = deletion::warnings(search.as_mut(), &layout, found.as_ref(), &plan);
     plan.warnings.extend(deletions.into_iter().chain(outside));
     plan.warnings.extend((count > 0).then(|| CONTROLLERS.to_owned()));
     if json {
-        print_line(json_report(&layout, &plan, &state, deleted_ms))?;
+        print_line(json_report(&layout, &plan, point))?;
     } else {
-        print_line(heading(&layout, &state, deleted_ms) + &summary(&plan, flags.bool("list")))?;
+        print_line(heading(&layout, point) + &summary(&plan, flags.bool("list")))?;
         for warning in &plan.warnings {
             eprintln!("\nWarning: {warning}");
         }
@@ -159,7 +187,7 @@ fn check_conflicts(plan: &Plan, skips_conflicts: bool) -> Outcome {
         }
     }
     let describe = |(reason, keys): (&&str, &Vec<_>)| {
-        format!("\n{}:{}", text::key(reason.as_bytes()), apply::list(keys))
+        format!("\n{}:{}", text::key(reason.as_bytes()), key_copy::list(keys))
     };
     let list: String = conflicts.iter().map(describe).collect();
     match (list.is_empty(), skips_conflicts) {
@@ -175,19 +203,15 @@ fn check_conflicts(plan: &Plan, skips_conflicts: bool) -> Outcome {
     }
 }
 
-fn heading(layout: &Layout, state: &State, deleted_ms: Option<u64>) -> String {
-    let name = &layout.namespace;
-    let revision = state.progress.revision;
-    match deleted_ms {
-        Some(time_ms) => format!(
-            "Namespace {name} at revision {revision}, the last state before its deletion at {}:\n\n",
-            Moment(time_ms)
-        ),
-        None => format!(
-            "Namespace {name} at revision {revision} ({}):\n\n",
-            Moment(state.progress.time_ms)
-        ),
-    }
+fn heading(layout: &Layout, point: Point) -> String {
+    let when = match (point.deleted_ms, point.time_ms) {
+        (Some(time_ms), _) => {
+            format!(", the last state before its deletion at {}", Moment(time_ms))
+        }
+        (None, Some(time_ms)) => format!(" ({})", Moment(time_ms)),
+        (None, None) => String::new(),
+    };
+    format!("Namespace {} at revision {}{when}:\n\n", layout.namespace, point.revision)
 }
 
 /// Returns the name of an action, and its reason.
@@ -224,7 +248,7 @@ fn summary(plan: &Plan, lists: bool) -> String {
     lines.join("\n")
 }
 
-fn json_report(layout: &Layout, plan: &Plan, state: &State, deleted_ms: Option<u64>) -> Value {
+fn json_report(layout: &Layout, plan: &Plan, point: Point) -> Value {
     let objects = plan.items.iter().map(|item| {
         let (action, reason) = describe(&item.action);
         let key = text::key(&item.kv.key);
@@ -233,9 +257,9 @@ fn json_report(layout: &Layout, plan: &Plan, state: &State, deleted_ms: Option<u
     });
     json!({
         "namespace": layout.namespace,
-        "revision": state.progress.revision,
-        "time": Moment(state.progress.time_ms).to_string(),
-        "deleted": deleted_ms.map(|time_ms| Moment(time_ms).to_string()),
+        "revision": point.revision,
+        "time": point.time_ms.map(|time_ms| Moment(time_ms).to_string()),
+        "deleted": point.deleted_ms.map(|time_ms| Moment(time_ms).to_string()),
         "objects": objects.collect::<Vec<_>>(),
         "warnings": plan.warnings,
     })

@@ -33,6 +33,7 @@ pub(super) fn read(line: &[u8], warns: bool) -> Result<RequestOp, Failure> {
         "put" => kv::put_op(put::request(flags, args, || None)?),
         "get" => {
             get::refuse_several_revisions(flags, "a transaction")?;
+            crate::source::refuse(&parsed, "a transaction")?;
             kv::range_op(get::request(flags, args)?)
         }
         "del" => {

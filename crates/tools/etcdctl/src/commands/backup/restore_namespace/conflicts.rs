@@ -9,15 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use go_flags::exit::Failure;
 use go_text::quote::shell_word;
+use key_copy::{
+    object::Object,
+    source::{Source, prefixed},
+};
 use key_view::decode::text;
 use serde_json::json;
 
 use super::{
-    super::{
-        apply,
-        object::Object,
-        source::{Source, prefixed},
-    },
     layout::Layout,
     plan::{Action, Item},
 };
@@ -76,7 +75,7 @@ fn definitions(
         format!(
             "These definitions are encrypted or in an unknown format, so the versions of their \
              objects could not be checked:{}",
-            apply::list(&Vec::from_iter(unreadable))
+            key_copy::list(&Vec::from_iter(unreadable))
         )
     });
     Ok(Vec::from_iter(warning))
@@ -154,7 +153,7 @@ fn devices(items: &mut [Item], layout: &Layout, now: &Source<'_>) -> Warnings {
     if !shared.is_empty() {
         warnings.push(format!(
             "Other claims share these devices, and their remaining capacity could not be checked:{}",
-            apply::list(&Vec::from_iter(shared))
+            key_copy::list(&Vec::from_iter(shared))
         ));
     }
     Ok(warnings)
@@ -191,7 +190,7 @@ fn endpoints(items: &mut [Item], layout: &Layout, now: &Source<'_>) -> Warnings 
              reported the new addresses of the restored pods, or leave out the pods with --exclude \
              {}:{}",
             shell_word(&layout.key("pods")),
-            apply::list(&stale)
+            key_copy::list(&stale)
         ));
     }
     Ok(warnings)

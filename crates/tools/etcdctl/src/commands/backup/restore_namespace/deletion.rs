@@ -99,9 +99,9 @@ fn encrypted(key: &str, flags: &Flags) -> Failure {
 
 /// Warns about the objects that the plan lacks because their deletion had begun, and about earlier
 /// deletions of the namespace. `deletion` is the one that [`find`] returned, unless the user
-/// selected the state.
+/// selected the state. Only a backup can be searched.
 pub(super) fn warnings(
-    search: &mut Search<'_>,
+    mut search: Option<&mut Search<'_>>,
     layout: &Layout,
     deletion: Option<&Deletion>,
     plan: &Plan,
@@ -110,7 +110,7 @@ pub(super) fn warnings(
     // An unreadable part of the backup must not prevent the restore of a readable one.
     let unread = |failure: Failure| format!("Earlier deletions could not be checked: {failure}");
     let mut recent = Vec::new();
-    if let Some(deletion) = deletion {
+    if let Some((search, deletion)) = search.as_deref_mut().zip(deletion) {
         warnings.extend(earlier(search, layout, deletion).unwrap_or_else(|of| Some(unread(of))));
         match recent_objects(search, deletion) {
             Ok(objects) => recent = objects,
@@ -128,9 +128,12 @@ pub(super) fn warnings(
         ));
     }
     if !marked.is_empty() {
+        let objects = match search {
+            Some(search) => search.before_marks(&marked),
+            None => key_copy::list(&Vec::from_iter(marked.iter().map(|kv| &kv.key))),
+        };
         warnings.push(format!(
-            "Some objects were already marked for deletion, and are left out.{}",
-            search.before_marks(&marked)
+            "Some objects were already marked for deletion, and are left out.{objects}"
         ));
     }
     warnings

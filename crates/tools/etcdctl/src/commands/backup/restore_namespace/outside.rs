@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use go_flags::exit::Failure;
+use key_copy::{object::Object, source::Source};
 use key_view::decode::text;
 
 use super::{
-    super::{apply, object::Object, source::Source},
     layout::{self, Layout},
     plan::{Action, Plan},
 };
@@ -41,7 +41,7 @@ pub(super) fn warnings(
     if !replaced.is_empty() {
         warnings.push(format!(
             "These objects have been created again with new UIDs. They are kept as they are now:{}",
-            apply::list(&replaced)
+            key_copy::list(&replaced)
         ));
     }
     let mut ports = BTreeSet::new();

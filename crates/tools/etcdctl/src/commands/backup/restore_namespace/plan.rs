@@ -5,14 +5,13 @@ use std::collections::HashMap;
 use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use bytes::Bytes;
 use go_flags::exit::{Failure, Outcome};
+use key_copy::{
+    object::Object,
+    pattern::Exclusions,
+    source::{Source, prefixed},
+};
 
 use super::{
-    super::{
-        apply,
-        object::Object,
-        pattern::Exclusions,
-        source::{Source, prefixed},
-    },
     conflicts,
     layout::{self, Layout},
 };
@@ -137,8 +136,9 @@ impl Plan {
             Some(namespace) if !namespace.object.is_terminating() => vec![namespace],
             other => {
                 return Err(Failure::error(format!(
-                    "namespace {} {} at the restore point. Without --at, --revision and --index, \
-                     the command finds the last state before the deletion",
+                    "namespace {} {} at the restore point. Select an earlier state. In a backup, \
+                     the command finds the last one before the deletion unless --at, --revision or \
+                     --index is given",
                     layout.namespace,
                     if other.is_some() { "was already terminating" } else { "did not exist" },
                 )));
@@ -159,7 +159,7 @@ impl Plan {
             format!(
                 "These keys name the namespace, but are not where kube-apiserver stores objects, \
                  and are left out. The restore-keys command can restore them:{}",
-                apply::list(&unknown)
+                key_copy::list(&unknown)
             )
         });
         Ok(Plan { items, warnings: Vec::from_iter(warning) })

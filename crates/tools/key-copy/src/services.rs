@@ -7,7 +7,7 @@ use api::error::Error;
 use go_flags::exit::{Failure, Outcome};
 use key_view::decode::text;
 
-use super::super::{
+use crate::{
     changes::Change,
     object::Object,
     source::{Source, prefixed},
@@ -16,7 +16,7 @@ use super::super::{
 const FOLDER: &[u8] = b"/services/specs/";
 
 /// Fails if the changes give a Service what one outside of them has now.
-pub(super) fn check(now: &Source<'_>, changes: &[Change]) -> Outcome {
+pub fn check(now: &Source<'_>, changes: &[Change]) -> Outcome {
     let mut folders = BTreeSet::new();
     let mut changed = BTreeSet::new();
     let mut wanted = HashMap::new();
@@ -29,7 +29,7 @@ pub(super) fn check(now: &Source<'_>, changes: &[Change]) -> Outcome {
             wanted.insert((folder.clone(), allocation), key.clone());
             folders.insert(folder.clone());
         }
-        changed.insert(key);
+        changed.insert(key.clone());
     }
 
     let mut conflicts = BTreeSet::new();

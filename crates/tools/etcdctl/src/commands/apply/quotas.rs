@@ -1,4 +1,4 @@
-//! Checks that the changes of a restore fit into the prefix quotas and the backend quota.
+//! Checks that changes fit into the prefix quotas and the backend quota.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,8 @@ use crate::session::Session;
 
 /// An upper bound for what a version adds to its prefix, in addition to its key and value.
 const VERSION_BYTES: u64 = 96;
+/// A lower bound for the same in the backend: a revision, and the header of a row.
+const ROW_BYTES: u64 = 17 + 16;
 /// What the backend quota charges for a put, in addition to its key and value.
 const PUT_BYTES: u64 = 256;
 /// The number of prefixes that a member lists for a pattern with a wildcard. It lists the largest.
@@ -42,6 +44,7 @@ pub(super) fn check(
     if puts.is_empty() {
         return Ok(findings.warnings);
     }
+    let _muted = session.mute_client_log();
     let client = session.timed_client()?;
     match session.run(client.status(StatusRequest::default())) {
         Ok(status) => findings.check_backend(&status, commands, puts),
@@ -57,7 +60,7 @@ pub(super) fn check(
         return Ok(findings.warnings);
     }
     Err(Failure::error(format!(
-        "the cluster would reject the restore, and nothing was written:\n{}",
+        "the cluster would reject the changes, and nothing was written:\n{}",
         findings.problems.join("\n")
     )))
 }
@@ -68,7 +71,7 @@ fn size(kv: &KeyValue) -> u64 {
 
 fn shortage(used: u64, limit: u64, needed: u64) -> String {
     format!(
-        "uses {} of its quota of {}, and the restore needs {}. Deleted versions count until the \
+        "uses {} of its quota of {}, and the changes need {}. Deleted versions count until the \
          next compaction",
         bytes(used),
         bytes(limit),
@@ -92,13 +95,18 @@ impl Findings {
                 commands.etcdctl("doctor", &commands.endpoints, &[])
             ));
         }
-        let needed: u64 = puts.iter().map(|kv| PUT_BYTES + size(kv)).sum();
+        let needed: u64 = puts.iter().map(|kv| ROW_BYTES + size(kv)).sum();
+        let most = needed + PUT_BYTES * puts.len() as u64;
         let used = status.db_size_in_use.unsigned_abs();
         match u64::try_from(status.db_size_quota) {
             Ok(0) => self.unchecked("The backend quota", "the member does not report it"),
             Ok(limit) if used + needed >= limit => self.problems.push(format!(
                 "The backend {}. Free some space, or raise --quota-backend-bytes on every member.",
                 shortage(used, limit, needed)
+            )),
+            Ok(limit) if used + most >= limit => self.warnings.push(format!(
+                "The changes may not fit. The backend {}.",
+                shortage(used, limit, most)
             )),
             // A negative value disables the quota.
             _ => {}

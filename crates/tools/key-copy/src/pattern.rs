@@ -1,7 +1,7 @@
 //! Selects keys by name, prefix or wildcard pattern. In a pattern, `*` matches any bytes and `?`
 //! matches one, but neither matches `/`.
 
-use api::etcdserverpb::RangeRequest;
+use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use bytes::Bytes;
 use client::kv::get;
 use go_flags::{
@@ -9,10 +9,9 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
 };
 
-use super::source::prefixed;
-use crate::browser::shell::read::glob;
+use crate::source::prefixed;
 
-pub(super) const EXCLUDE: Flag = Flag::new(
+pub const EXCLUDE: Flag = Flag::new(
     "exclude",
     Kind::Texts,
     "leave out this key and the keys below it; may contain * and ?, and may be repeated",
@@ -20,22 +19,22 @@ pub(super) const EXCLUDE: Flag = Flag::new(
 
 /// One argument of `restore-keys`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pattern<'a> {
-    pub(super) text: &'a [u8],
+pub struct Pattern<'a> {
+    pub text: &'a [u8],
     /// Whether it only has to match the start of a key.
-    pub(super) is_prefix: bool,
+    pub is_prefix: bool,
     /// Whether `*` and `?` are wildcards.
-    pub(super) is_glob: bool,
+    pub is_glob: bool,
 }
 
 impl Pattern<'_> {
     /// Returns the position of the first wildcard character, whether or not it acts as one.
-    pub(super) fn wildcard(&self) -> Option<usize> {
+    pub fn wildcard(&self) -> Option<usize> {
         self.text.iter().position(|byte| b"*?".contains(byte))
     }
 
     /// Returns the smallest range that contains all matches.
-    pub(super) fn range(&self) -> RangeRequest {
+    pub fn range(&self) -> RangeRequest {
         match self.wildcard().filter(|_| self.is_glob) {
             Some(at) => prefixed(&self.text[..at]),
             None if self.is_prefix => prefixed(self.text),
@@ -43,7 +42,7 @@ impl Pattern<'_> {
         }
     }
 
-    pub(super) fn matches(&self, key: &[u8]) -> bool {
+    pub fn matches(&self, key: &[u8]) -> bool {
         match (self.is_glob, self.is_prefix) {
             (false, false) => key == self.text,
             (false, true) => key.starts_with(self.text),
@@ -62,10 +61,10 @@ fn head<'a>(key: &'a [u8], pattern: &[u8]) -> &'a [u8] {
 
 /// The patterns of [`EXCLUDE`].
 #[derive(Clone, Debug, Default)]
-pub(super) struct Exclusions(pub(super) Vec<String>);
+pub struct Exclusions(pub Vec<String>);
 
 impl Exclusions {
-    pub(super) fn from_flags(flags: &Flags) -> Result<Exclusions, Failure> {
+    pub fn from_flags(flags: &Flags) -> Result<Exclusions, Failure> {
         let patterns = flags.list(EXCLUDE.name);
         match patterns.iter().any(String::is_empty) {
             true => Err(Failure::bad_args("invalid --exclude: the pattern is empty")),
@@ -73,13 +72,51 @@ impl Exclusions {
         }
     }
 
+    pub fn without(&self, mut kvs: Vec<KeyValue>) -> Vec<KeyValue> {
+        kvs.retain(|kv| !self.contain(&kv.key));
+        kvs
+    }
+
     /// Returns whether a pattern matches the key, or a path that the key is below.
-    pub(super) fn contain(&self, key: &[u8]) -> bool {
+    pub fn contain(&self, key: &[u8]) -> bool {
         self.0.iter().map(String::as_bytes).any(|text| match text.ends_with(b"/") {
             true => Pattern { text, is_prefix: true, is_glob: true }.matches(key),
             false => glob(text, head(key, text)),
         })
     }
+}
+
+/// Returns whether `pattern` matches all of `text`. `*` matches any bytes and `?` matches one, but
+/// neither matches `/`. Backtracking to the last `*` is sufficient.
+pub fn glob(pattern: &[u8], text: &[u8]) -> bool {
+    let mut p = 0;
+    let mut t = 0;
+    let mut star = None;
+    while t < text.len() {
+        match pattern.get(p) {
+            Some(b'*') => {
+                star = Some((p, t));
+                p += 1;
+            }
+            Some(b'?') if text[t] != b'/' => {
+                p += 1;
+                t += 1;
+            }
+            Some(byte) if *byte == text[t] && *byte != b'?' => {
+                p += 1;
+                t += 1;
+            }
+            _ => match star {
+                Some((at, from)) if text[from] != b'/' => {
+                    star = Some((at, from + 1));
+                    p = at + 1;
+                    t = from + 1;
+                }
+                _ => return false,
+            },
+        }
+    }
+    pattern[p..].iter().all(|byte| *byte == b'*')
 }
 
 #[cfg(test)]

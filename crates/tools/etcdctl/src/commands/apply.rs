@@ -1,7 +1,10 @@
-//! The steps that `restore-keys` and `restore-namespace` share: checking that the cluster will
-//! accept the changes, asking for confirmation, writing them, and reporting what was not written.
+//! The steps that `import`, `restore-keys` and `restore-namespace` share: showing the changes,
+//! checking that the cluster will accept them, asking for confirmation, writing them, and reporting
+//! what was not written.
 
-use std::io::{IsTerminal, stdin};
+mod quotas;
+
+use std::io::{IsTerminal, Write, stdin};
 
 use api::{error::Error, etcdserverpb::TxnRequest};
 use go_flags::{
@@ -11,15 +14,27 @@ use go_flags::{
     format::Format,
     progress,
 };
-use key_view::decode::text;
-
-use super::{
-    super::doctor::commands,
+use key_copy::{
     changes::{self, Change, Written},
-    quotas,
+    list,
 };
-use crate::session::Session;
+use key_view::decode::{Show, paint::Screen};
 
+use super::doctor::commands;
+use crate::{
+    browser::{history::diff::changed, tree::OutputStyle},
+    confirm::is_confirmed,
+    session::Session,
+};
+
+pub(super) const INCLUDE_LEASED: Flag = Flag::new(
+    "include-leased",
+    Kind::Bool,
+    "also write missing keys that had a lease, as keys that never expire",
+);
+pub(super) const BRIEF: Flag =
+    Flag::new("brief", Kind::Bool, "show only the keys, without the changes to their values")
+        .short('b');
 pub(super) const DRY_RUN: Flag =
     Flag::new("dry-run", Kind::Bool, "show the changes without writing them");
 pub(super) const YES: Flag =
@@ -27,9 +42,6 @@ pub(super) const YES: Flag =
 pub(super) const MAX_TXN_OPS: Flag =
     Flag::new("max-txn-ops", Kind::Uint, "maximum number of operations in one transaction")
         .default("128");
-
-/// The number of keys that a message lists.
-const LISTED_MAX: usize = 10;
 
 /// Returns whether the command will ask for confirmation, and fails if it could not.
 pub(super) fn will_ask(flags: &Flags) -> Result<bool, Failure> {
@@ -50,6 +62,38 @@ pub(super) fn is_json(session: &Session) -> Result<bool, Failure> {
         Format::Json => Ok(true),
         _ => Err(Format::unsupported(session.flags.text("write-out"))),
     }
+}
+
+pub(super) fn ops_max(session: &Session) -> usize {
+    usize::try_from(session.flags.uint(MAX_TXN_OPS.name)).unwrap_or(usize::MAX).max(1)
+}
+
+/// Prints the changes as `diff` does.
+pub(super) fn show(session: &Session, changes: &[Change]) -> Outcome {
+    let style = OutputStyle { screen: Screen::stdout(), json: is_json(session)? };
+    let show = (!session.flags.bool(BRIEF.name)).then(|| Show::from_flags(&session.flags));
+    let mut out = printer::buffered_stdout();
+    for change in changes {
+        changed(style, change, show, &mut out)?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Prints the notes, and writes the changes unless there are none or the user declines. Returns
+/// whether they were written.
+pub(super) fn confirm_and_write(
+    invocation: &Invocation,
+    session: &Session,
+    asks: bool,
+    changes: &[Change],
+    notes: &[String],
+) -> Result<bool, Failure> {
+    notes.iter().for_each(|note| eprintln!("{note}"));
+    check(invocation, session, changes)?;
+    if changes.is_empty() || session.flags.bool(DRY_RUN.name) || asks && !is_confirmed()? {
+        return Ok(false);
+    }
+    write(invocation, session, changes).map(|()| true)
 }
 
 /// Fails if the changes do not fit into the quotas, and prints what could not be checked.
@@ -73,7 +117,7 @@ fn check_quotas(
 /// order. Fails unless all of them were written.
 pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Change]) -> Outcome {
     check_quotas(invocation, session, changes)?;
-    let ops_max = usize::try_from(session.flags.uint(MAX_TXN_OPS.name)).unwrap_or(usize::MAX);
+    let ops_max = ops_max(session);
     let client = session.client()?;
     let send = |request| -> Result<bool, Failure> {
         match session.run(client.with_timeout(session.timeout()).txn(request)) {
@@ -83,7 +127,7 @@ pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Chang
             response => Ok(response?.succeeded),
         }
     };
-    for batch in changes.chunks(ops_max.max(1)) {
+    for batch in changes.chunks(ops_max) {
         send(changes::probe(batch))
             .map_err(|error| Failure::error(format!("{error}; nothing was written")))?;
     }
@@ -108,24 +152,14 @@ pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Chang
     let all = changes.len();
     match outcome {
         Err(error) => Err(Failure::error(format!(
-            "{error}; at least {count} of {all} keys were restored before the failure; run the \
-             command again to restore the rest"
+            "{error}; at least {count} of {all} keys were written before the failure; run the \
+             command again to write the rest"
         ))),
         Ok(()) if written.conflicts.is_empty() => Ok(()),
         Ok(()) => Err(Failure::error(format!(
-            "{count} of {all} keys were restored. Another client wrote the others during the \
-             restore, so they were skipped; run the command again to compare them again:{}",
+            "{count} of {all} keys were written. Another client changed the others \
+             meanwhile, so they were skipped; run the command again to compare them again:{}",
             list(&written.conflicts)
         ))),
     }
-}
-
-/// Lists the first keys, each on a new line.
-pub(super) fn list(keys: &[impl AsRef<[u8]>]) -> String {
-    let listed = keys.iter().take(LISTED_MAX);
-    let mut lines: Vec<_> = listed.map(|key| format!("\n  {}", text::key(key.as_ref()))).collect();
-    if keys.len() > LISTED_MAX {
-        lines.push(format!("\n  and {} more", keys.len() - LISTED_MAX));
-    }
-    lines.concat()
 }

@@ -17,7 +17,7 @@ use go_flags::exit::{Failure, Outcome};
 use key_view::decode::is_kubernetes;
 use prost::Message;
 
-use super::source::Keys;
+use crate::source::Keys;
 
 /// The maximum size of the keys and values in one transaction. It is well below etcd's request
 /// limit.
@@ -25,21 +25,25 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// A key in both states.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Change {
+pub struct Change {
     /// Its current version, if it exists.
-    pub(super) now: Option<KeyValue>,
-    /// Its version at the restore point, if it existed.
-    pub(super) then: Option<KeyValue>,
+    pub now: Option<KeyValue>,
+    /// Its version in the other state, if it exists there.
+    pub then: Option<KeyValue>,
 }
 
 impl Change {
-    pub(super) fn key(&self) -> Bytes {
-        let kv = self.now.as_ref().or(self.then.as_ref());
-        kv.map(|kv| kv.key.clone()).unwrap_or_default()
+    pub fn key(&self) -> &Bytes {
+        &self.now.as_ref().or(self.then.as_ref()).expect("a key is in one of the states").key
     }
 
-    /// Returns the current value and the value at the restore point.
-    pub(super) fn values(&self) -> (Option<&[u8]>, Option<&[u8]>) {
+    pub fn differs(&self) -> bool {
+        let (now, then) = self.values();
+        now != then
+    }
+
+    /// Returns the current value and that in the other state.
+    pub fn values(&self) -> (Option<&[u8]>, Option<&[u8]>) {
         (self.now.as_ref().map(|kv| &kv.value[..]), self.then.as_ref().map(|kv| &kv.value[..]))
     }
 
@@ -58,10 +62,7 @@ impl Change {
 }
 
 /// Returns the next key that is in either range, whether or not its values differ.
-pub(super) fn next_pair(
-    now: &mut Keys<'_>,
-    then: &mut Keys<'_>,
-) -> Result<Option<Change>, Failure> {
+pub fn next_pair(now: &mut Keys<'_>, then: &mut Keys<'_>) -> Result<Option<Change>, Failure> {
     let order = match (now.peek()?, then.peek()?) {
         (None, None) => return Ok(None),
         (Some(_), None) => Ordering::Less,
@@ -75,17 +76,17 @@ pub(super) fn next_pair(
 
 /// The progress of [`write`].
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Written {
+pub struct Written {
     /// The number of changes that were committed.
-    pub(super) count: usize,
+    pub count: usize,
     /// The keys that were skipped because another client wrote them after they were read.
-    pub(super) conflicts: Vec<Bytes>,
+    pub conflicts: Vec<Bytes>,
 }
 
 /// Writes the changes in order, at most `ops_max` in a transaction. `commit` returns whether the
 /// comparisons of a transaction held. If not, the transaction is halved until the modified keys are
 /// found, and all others are still written.
-pub(super) fn write(
+pub fn write(
     changes: &[Change],
     ops_max: usize,
     commit: &mut dyn FnMut(TxnRequest) -> Result<bool, Failure>,
@@ -104,7 +105,7 @@ pub(super) fn write(
         rest = others;
         match (commit(transaction(batch))?, batch) {
             (true, _) => written.count += count,
-            (false, [change]) => written.conflicts.push(change.key()),
+            (false, [change]) => written.conflicts.push(change.key().clone()),
             (false, _) => write(batch, count.div_ceil(2), commit, written)?,
         }
     }
@@ -113,21 +114,20 @@ pub(super) fn write(
 
 /// Returns a transaction that needs the same permissions as the changes, but whose comparison never
 /// holds.
-pub(super) fn probe(batch: &[Change]) -> TxnRequest {
-    let put = |change: &Change| put_op(PutRequest { key: change.key(), ..PutRequest::default() });
-    let delete =
-        |change: &Change| delete_op(DeleteRangeRequest { key: change.key(), ..Default::default() });
+pub fn probe(batch: &[Change]) -> TxnRequest {
+    let put =
+        |change: &Change| put_op(PutRequest { key: change.key().clone(), ..PutRequest::default() });
+    let delete = |change: &Change| {
+        delete_op(DeleteRangeRequest { key: change.key().clone(), ..Default::default() })
+    };
     let writes = batch.iter().map(|of| if of.then.is_some() { put(of) } else { delete(of) });
-    let never = batch.iter().take(1).map(|change| written_at(change.key(), -1));
+    let never = batch.iter().take(1).map(|change| written_at(change.key().clone(), -1));
     txn(never.collect(), writes.collect(), Vec::new())
 }
 
 /// Returns the largest transaction that [`write`] would send, but with a comparison that never
 /// holds.
-pub(super) fn largest_probe(
-    changes: &[Change],
-    ops_max: usize,
-) -> Result<Option<TxnRequest>, Failure> {
+pub fn largest_probe(changes: &[Change], ops_max: usize) -> Result<Option<TxnRequest>, Failure> {
     let mut largest = TxnRequest::default();
     let mut bytes = 0;
     let mut measure = |request: TxnRequest| {
@@ -146,10 +146,10 @@ pub(super) fn largest_probe(
 fn transaction(batch: &[Change]) -> TxnRequest {
     let compare = batch.iter().map(|change| {
         let revision = change.now.as_ref().map_or(0, |kv| kv.mod_revision);
-        written_at(change.key(), revision)
+        written_at(change.key().clone(), revision)
     });
     let write = batch.iter().map(|change| match &change.then {
-        None => delete_op(DeleteRangeRequest { key: change.key(), ..Default::default() }),
+        None => delete_op(DeleteRangeRequest { key: change.key().clone(), ..Default::default() }),
         Some(then) => put_op(PutRequest {
             key: then.key.clone(),
             value: then.value.clone(),

@@ -1,0 +1,176 @@
+//! Finds the steps that give a cluster the users and roles of a file.
+//!
+//! Access is granted before any is taken away, and administrators lose theirs last, so the clients
+//! and the import itself keep working meanwhile. The user `root` and the role `root` are never
+//! deleted or separated.
+
+use std::collections::BTreeSet;
+
+use key_view::decode::text;
+use restore::Accounts;
+
+use super::{Permission, ROOT, Role, User, Wanted, merged};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    AddRole(String),
+    Grant(String, Permission),
+    Revoke(String, Permission),
+    DeleteRole(String),
+    AddUser(User),
+    /// It has the user and then the role.
+    GrantRole(String, String),
+    RevokeRole(String, String),
+    DeleteUser(String),
+}
+
+impl Step {
+    /// Returns whether the step adds something, and to which user or role, and what.
+    pub fn describe(&self) -> (bool, String, Option<String>) {
+        let named = |kind: &str, name: &str| format!("{kind} {}", text::key(name.as_bytes()));
+        let (account, detail) = match self {
+            Step::AddRole(role) | Step::DeleteRole(role) => (named("role", role), None),
+            Step::Grant(role, permission) | Step::Revoke(role, permission) => {
+                (named("role", role), Some(permission.to_string()))
+            }
+            Step::AddUser(user) => {
+                let from = user.password_file.as_ref().or(user.password_env.as_ref());
+                let password = from.map_or("no password".into(), |it| named("password from", it));
+                (named("user", &user.name), Some(password))
+            }
+            Step::DeleteUser(user) => (named("user", user), None),
+            Step::GrantRole(user, role) | Step::RevokeRole(user, role) => {
+                (named("user", user), Some(named("role", role)))
+            }
+        };
+        let adds = matches!(
+            self,
+            Step::AddRole(_) | Step::Grant(..) | Step::AddUser(_) | Step::GrantRole(..)
+        );
+        (adds, account, detail)
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub steps: Vec<Step>,
+    /// What stays although the file lacks it.
+    pub notes: Vec<String>,
+    /// The steps that take access away, which follow the others.
+    removals: Vec<Step>,
+}
+
+impl Plan {
+    /// With `prunes`, the users and roles that the file lacks are deleted, unless it has none of
+    /// their kind. `own` is the user who imports.
+    pub fn new(now: &Accounts, wanted: &Wanted, prunes: bool, own: &str) -> Result<Plan, String> {
+        if prunes && wanted.roles.is_empty() && wanted.users.is_empty() {
+            return Err("the file has no users or roles, so --prune is refused".to_owned());
+        }
+        let mut roles = BTreeSet::from_iter(now.roles.keys());
+        let mut users = BTreeSet::from_iter(now.users.keys());
+        let mut plan = Plan::default();
+        for role in &wanted.roles {
+            roles.remove(&role.name);
+            plan.add_role(now, role)?;
+        }
+        roles.retain(|name| *name != ROOT);
+
+        let prunes_roles = prunes && !wanted.roles.is_empty();
+        let exists = |name: &String| {
+            let is_kept = now.roles.contains_key(name) && !prunes_roles;
+            name == ROOT || is_kept || wanted.roles.iter().any(|role| role.name == *name)
+        };
+        for user in &wanted.users {
+            if let Some(role) = user.roles.iter().find(|role| !exists(role)) {
+                let name = &user.name;
+                return Err(format!("user {name:?} has the role {role:?}, which `roles` lacks"));
+            }
+            users.remove(&user.name);
+            plan.add_user(now, user)?;
+        }
+        users.retain(|name| *name != ROOT);
+
+        plan.prune("users", users, prunes && !wanted.users.is_empty(), Step::DeleteUser);
+        plan.prune("roles", roles, prunes_roles, Step::DeleteRole);
+        plan.removals.sort_by_key(|step| match step {
+            Step::RevokeRole(user, role) if role == ROOT => 1 + u8::from(user == own),
+            Step::DeleteUser(user) if now.users[user].iter().any(|role| role == ROOT) => {
+                1 + u8::from(user == own)
+            }
+            _ => 0,
+        });
+        plan.steps.append(&mut plan.removals);
+        Ok(plan)
+    }
+
+    fn add_role(&mut self, now: &Accounts, role: &Role) -> Result<(), String> {
+        let name = &role.name;
+        if !now.roles.contains_key(name) {
+            self.steps.push(Step::AddRole(name.clone()));
+        }
+        if name == ROOT {
+            return Ok(());
+        }
+
+        let held = merged(now.roles.get(name).into_iter().flatten());
+        let wanted = merged(role.permissions.iter().map(|permission| &permission.0));
+        for permission in wanted.iter().filter(|permission| !held.contains(permission)) {
+            if !permission.is_valid() {
+                return Err(format!("role {name:?} has {permission}, which covers no key"));
+            }
+            // A grant replaces the access to its range only if no other range has the same start.
+            let all =
+                now.roles.get(name).into_iter().flatten().chain(wanted.iter().map(|it| &it.0));
+            if all.filter(|other| other.key == permission.0.key).count() > 2
+                && let Some(old) = held.iter().find(|old| old.has_range_of(permission))
+            {
+                self.steps.push(Step::Revoke(name.clone(), old.clone()));
+            }
+            self.steps.push(Step::Grant(name.clone(), permission.clone()));
+        }
+
+        let surplus = held.into_iter().filter(|old| !wanted.iter().any(|it| it.has_range_of(old)));
+        self.removals.extend(surplus.map(|old| Step::Revoke(name.clone(), old)));
+        Ok(())
+    }
+
+    fn add_user(&mut self, now: &Accounts, user: &User) -> Result<(), String> {
+        let name = &user.name;
+        if user.password_file.is_some() && user.password_env.is_some() {
+            return Err(format!("user {name:?} has both `password_file` and `password_env`"));
+        }
+        if !now.users.contains_key(name) {
+            self.steps.push(Step::AddUser(user.clone()));
+        }
+
+        let held = BTreeSet::from_iter(now.users.get(name).into_iter().flatten());
+        let wanted = BTreeSet::from_iter(&user.roles);
+        for &role in wanted.difference(&held) {
+            self.steps.push(Step::GrantRole(name.clone(), role.clone()));
+        }
+        for &role in held.difference(&wanted) {
+            match name == ROOT && role == ROOT {
+                true => self.notes.push("The user root keeps the role root.".to_owned()),
+                false => self.removals.push(Step::RevokeRole(name.clone(), role.clone())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the users or the roles that the file lacks, or notes that they stay.
+    fn prune(
+        &mut self,
+        kind: &str,
+        names: BTreeSet<&String>,
+        prunes: bool,
+        step: fn(String) -> Step,
+    ) {
+        if prunes {
+            self.removals.extend(names.into_iter().cloned().map(step));
+        } else if !names.is_empty() {
+            let list = crate::list(&Vec::from_iter(names));
+            self.notes.push(format!("These {kind} are not in the file, and are kept:{list}"));
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Reads keys page by page, in the same way from a cluster, a stored state and a list.
+
+use std::collections::VecDeque;
+
+use api::{
+    etcdserverpb::{RangeRequest, RangeResponse},
+    kv::KeyValue,
+    range::KeyRange,
+};
+use bytes::Bytes;
+use client::kv::get;
+use go_flags::exit::Failure;
+use key_view::{
+    keyspace::{decoded, range_of, read_stored},
+    values::PageSize,
+};
+
+/// The most keys in one request.
+const PAGE: i64 = 1000;
+
+/// The keys of one response, and whether there are more.
+type Page = Result<(Vec<KeyValue>, bool), Failure>;
+
+/// Serves a range request. It may return fewer keys than the limit.
+pub type Serve<'a> = Box<dyn Fn(&RangeRequest) -> Result<RangeResponse, client::Error> + 'a>;
+
+/// A key space at one revision.
+pub struct Source<'a> {
+    read: Box<dyn Fn(&RangeRequest) -> Page + 'a>,
+}
+
+impl<'a> Source<'a> {
+    pub fn new(serve: Serve<'a>) -> Source<'a> {
+        let read = move |request: &RangeRequest| -> Page {
+            let mut response = serve(request)?;
+            // Callers keep single keys, which must not keep their whole page in memory.
+            for kv in &mut response.kvs {
+                kv.0 = Bytes::copy_from_slice(&kv.0);
+            }
+            Ok((decoded(&response)?, response.more))
+        };
+        Source { read: Box::new(read) }
+    }
+
+    pub fn stored(keys: restore::Keys) -> Source<'a> {
+        Source::new(Box::new(move |request| read_stored(&keys, request)))
+    }
+
+    /// Serves a list of distinct keys.
+    pub fn of(mut kvs: Vec<KeyValue>) -> Source<'a> {
+        kvs.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        let read = move |request: &RangeRequest| -> Page {
+            let range = KeyRange::new(request.key.clone(), request.range_end.clone());
+            let rest = &kvs[kvs.partition_point(|kv| kv.key < request.key)..];
+            let mut found = rest.iter().take_while(|kv| range.contains(&kv.key));
+            let page = found.by_ref().take(request.limit.max(1) as usize).cloned().collect();
+            Ok((page, found.next().is_some()))
+        };
+        Source { read: Box::new(read) }
+    }
+
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Failure> {
+        Ok((self.read)(&get(Bytes::copy_from_slice(key.as_ref())))?.0.pop())
+    }
+
+    /// Returns the keys of a range in ascending order.
+    pub fn range(&self, request: RangeRequest) -> Keys<'_> {
+        Keys {
+            request,
+            size: PageSize::new(PAGE),
+            read: &*self.read,
+            page: VecDeque::new(),
+            is_done: false,
+        }
+    }
+}
+
+/// Returns the request for all keys with a prefix.
+pub fn prefixed(prefix: impl AsRef<[u8]>) -> RangeRequest {
+    let (key, range_end) = range_of(prefix.as_ref());
+    RangeRequest { range_end, ..get(key) }
+}
+
+/// A cursor over the keys of a range.
+pub struct Keys<'a> {
+    request: RangeRequest,
+    size: PageSize,
+    read: &'a (dyn Fn(&RangeRequest) -> Page + 'a),
+    page: VecDeque<KeyValue>,
+    is_done: bool,
+}
+
+impl Keys<'_> {
+    /// Returns the next key without advancing.
+    pub fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
+        if self.page.is_empty() && !self.is_done {
+            self.request.limit = self.size.keys();
+            let (kvs, has_more) = (self.read)(&self.request)?;
+            // A response that would be too large has only its first key.
+            if has_more && kvs.len() == 1 {
+                self.size.restart();
+            }
+            self.size.adapt(&kvs);
+            if let Some(last) = kvs.last() {
+                self.request.key = [&last.key[..], &[0]].concat().into();
+            }
+            self.is_done = !has_more || kvs.is_empty();
+            self.page = kvs.into();
+        }
+        Ok(self.page.front())
+    }
+
+    /// Advances to a key, and returns it if it exists.
+    pub fn seek(&mut self, key: &[u8]) -> Result<Option<KeyValue>, Failure> {
+        while self.peek()?.is_some_and(|kv| kv.key < key) {
+            self.page.pop_front();
+        }
+        Ok(self.page.pop_front_if(|kv| kv.key == key))
+    }
+
+    /// Returns the next keys and advances. There are none at the end.
+    pub fn pop_page(&mut self) -> Result<Vec<KeyValue>, Failure> {
+        self.peek()?;
+        Ok(std::mem::take(&mut self.page).into())
+    }
+
+    /// Returns the next key and advances.
+    pub fn pop(&mut self) -> Result<Option<KeyValue>, Failure> {
+        self.peek()?;
+        Ok(self.page.pop_front())
+    }
+}
