@@ -1,6 +1,6 @@
 #!/bin/bash
 # etcd-snapshot.sh ETCD_BINARY K8S_BIN_DIR OXETCD_BINARY
-# The real API server on real etcd. oxetcd's etcdctl reads a snapshot that etcd's own has saved, and restores a deleted namespace from it.
+# The real API server on real etcd 3.6 or later. oxetcd's etcdctl reads a snapshot that etcd's own has saved, and restores a deleted namespace from it.
 # Exit code 0 and the last line `PASS`, or 1 and `FAIL: ..`. TIME_SCALE and WORK are as in control-plane.sh.
 # shellcheck source=plane.sh
 . "$(dirname "$(readlink -f "$0")")/plane.sh"

@@ -14,7 +14,7 @@ use member_runtime::{disk, operations::storage_version, reports::exposition};
 
 impl Rig {
     /// Flips a bit at the end of each occurrence of `text` in the backend file. The byte after it
-    /// must stay: a stale copy in the unused part of a page can border on the header of another row.
+    /// must stay: a stale copy in the unused part of a page can end at another row's header.
     pub(super) fn corrupt(&self, number: usize, text: &[u8]) {
         let path = self.data_dir(number).join("member/snap/db");
         let bytes = std::fs::read(&path).unwrap();
