@@ -4,10 +4,10 @@ use std::{fs, path::Path, process::Output};
 
 use api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
 use client::{client::Client, config::Config, endpoint::Endpoint};
-use cluster::{binary::reference_path, process};
+use cluster::process;
 use proptest::{prelude::*, test_runner::TestRunner};
 
-use crate::process::{Process, lone_member, poll};
+use crate::process::{Process, poll};
 
 const DB: &str = "data/member/snap/db";
 
@@ -34,7 +34,9 @@ type Step = (String, Option<Vec<u8>>);
 #[tokio::main(flavor = "current_thread")]
 async fn write(member: &Process, steps: &[Step], compacted: i64) {
     let client = Client::new(Config::new(vec![Endpoint::parse(&member.address())])).await.unwrap();
-    for (key, value) in steps.iter().cloned() {
+    // The reads need these keys.
+    let fixed = ["/a/a", "/b/b"].map(|key| (key.to_owned(), Some(b"a".to_vec())));
+    for (key, value) in [&steps[..15], &fixed, &steps[15..], &fixed].concat() {
         let key = key.into();
         match value {
             Some(value) => {
@@ -125,6 +127,10 @@ fn a_command_prints_the_same_from_every_source_as_from_its_cluster() {
         assert_same(&reads(&member, " --from data"), &last, "the data directory");
         assert_same(&reads(&member, &backup), &last, "the backup");
         assert_unchanged(&member);
+        member.copy(&["data/member", "renamed"]);
+        for source in [DB, "data/member", "renamed", "renamed/snap/db"] {
+            member.check(&format!("ctl get /a/a --from {source}"), 0, "last");
+        }
 
         member.restart();
         member.terminate();
@@ -146,13 +152,7 @@ fn the_files_of_etcd_are_read_also_after_a_crash_and_a_rollback() {
         member.terminate();
         member.check(&format!("ctl get /a/a --from {DB}"), 0, "first");
 
-        let mut etcd = process::command(reference_path().unwrap());
-        etcd.args(&lone_member(&["--backend-batch-interval=1h"])[1..]).current_dir(&member.dir);
-        etcd.args(
-            ["listen", "advertise"]
-                .map(|it| format!("--{it}-client-urls=http://{}", member.address())),
-        );
-        let mut etcd = process::Process::start(etcd, &member.path("etcd.log")).unwrap();
+        let mut etcd = member.start_etcd(&["--backend-batch-interval=1h"]);
         member.check("ctl put /a/a second", 0, "OK");
         write(&member, &steps, compacted);
         member.check("ctl snapshot save saved", 0, "");
@@ -204,8 +204,20 @@ fn a_damaged_source_gives_an_error_and_no_keys() {
     let whole = fs::read(member.path("saved")).unwrap();
     fs::write(member.path("plain"), &whole[..whole.len() - 32]).unwrap();
     member.check("ctl get a --from plain", 0, "has no checksum");
+    let name = whole.windows(4).rposition(|bytes| bytes == b"meta").unwrap();
+    for (at, cause) in [(4096 + 64, "a meta page is invalid"), (name + 3, "no bucket meta")] {
+        let mut plain = whole[..whole.len() - 32].to_vec();
+        plain[at] ^= 1;
+        fs::write(member.path("plain"), plain).unwrap();
+        member.check("ctl get a --from plain", 1, cause);
+    }
+
+    rustix::fs::mkfifoat(rustix::fs::CWD, member.path("pipe"), rustix::fs::Mode::RWXU).unwrap();
+    member.check("ctl get a --from pipe", 1, "not a regular file");
     fs::remove_dir_all(member.path("data/member/wal")).unwrap();
-    member.check("ctl get a --from data", 1, "cannot be used");
+    for source in ["data", DB] {
+        member.check(&format!("ctl get a --from {source}"), 1, "link it to that path");
+    }
 }
 
 #[test]
@@ -280,5 +292,6 @@ fn variables_give_the_backup_commands_their_url_and_key() {
     with_variables("ctl backup verify").unwrap();
     with_variables("ctl backup verify --from=").unwrap_err();
     assert_eq!(with_variables(&format!("ctl get a --from {url}")).unwrap().trim(), "a\n1");
+    with_variables(&format!("ctl get a --from {}", url.replace("//", ""))).unwrap();
     member.check("ctl backup ls", 128, "ETCDCTL_BACKUP_URL");
 }

@@ -3,10 +3,10 @@
 use std::{fs, os::unix::fs::FileExt};
 
 use backend::home::{self, Content};
-use cluster::{binary::reference_path, process};
+use cluster::process;
 use vfs::os::OsFs;
 
-use crate::process::{Process, await_text, free_ports, lone_member};
+use crate::process::{Process, await_text, free_ports};
 
 const DB: &str = "data/member/snap/db";
 const STORE: &str = "data/member/snap/oxetcd";
@@ -41,14 +41,6 @@ fn assert_refused(member: &mut Process, text: &str) {
 }
 
 /// Starts the real etcd on the member's data dir and client port. It logs to `etcd.log`.
-fn start_etcd(member: &Process) -> process::Process {
-    let urls =
-        ["listen", "advertise"].map(|it| format!("--{it}-client-urls=http://{}", member.address()));
-    let mut etcd = process::command(reference_path().unwrap());
-    etcd.args(&lone_member(&[])[1..]).args(urls).current_dir(&member.dir);
-    process::Process::start(etcd, &member.path("etcd.log")).unwrap()
-}
-
 #[test]
 fn every_start_leaves_the_backend_at_db() {
     let mut member = stopped(&[]);
@@ -241,7 +233,7 @@ fn a_restore_that_was_copied_over_the_old_member_is_served() {
 fn etcd_exits_on_the_backend_without_changing_a_file() {
     let member = stopped(&[]);
     member.copy(&["data", "before"]);
-    assert!(!start_etcd(&member).wait_blocking().unwrap().success());
+    assert!(!member.start_etcd(&[]).wait_blocking().unwrap().success());
     assert!(process::read_log(&member.path("etcd.log")).contains("invalid database"));
     let mut diff = std::process::Command::new("diff");
     process::stdout_of(diff.args(["-r", "data", "before"]).current_dir(&member.dir)).unwrap();
@@ -255,7 +247,7 @@ fn a_backend_that_cannot_be_opened_is_replaced_once_etcd_has_run() {
     for offset in [0, 8192] {
         let backend = fs::File::options().write(true).open(member.path(BACKEND)).unwrap();
         backend.write_all_at(&vec![0xff; 1 << 20], offset).unwrap();
-        let mut etcd = start_etcd(&member);
+        let mut etcd = member.start_etcd(&[]);
         member.check(&format!("ctl put b at-{offset}"), 0, "OK");
         etcd.kill();
         member.restart();

@@ -181,6 +181,15 @@ impl Process {
         self.child = run(&arguments, self.dir.path(), "log");
     }
 
+    /// Starts the reference etcd in the directory and on the client port of a stopped member.
+    pub(crate) fn start_etcd(&self, extra: &[&str]) -> process::Process {
+        let urls = ["listen", "advertise"]
+            .map(|it| format!("--{it}-client-urls=http://{}", self.address()));
+        let mut etcd = process::command(cluster::binary::reference_path().unwrap());
+        etcd.args(&lone_member(extra)[1..]).args(urls).current_dir(&self.dir);
+        process::Process::start(etcd, &self.path("etcd.log")).unwrap()
+    }
+
     /// Returns the client port.
     pub(crate) fn port(&self) -> u16 {
         self.ports[0]

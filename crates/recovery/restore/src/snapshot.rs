@@ -91,8 +91,20 @@ pub fn of_backend(backend: &dyn Backend, dir: &Path) -> Result<Db<DbFile>, Error
     Ok(Db::open(DbFile::of(file, dir)?)?)
 }
 
+/// Fails for a pipe or a device, which has no length and does not support random access.
+pub(crate) fn check_regular(path: &Path) -> Result<(), Error> {
+    if fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir()) {
+        let name = path.display();
+        return Err(Error::other(format!(
+            "{name} is not a regular file: save the data to a file first"
+        )));
+    }
+    Ok(())
+}
+
 /// Opens a file that should be a database, and fails if it is clearly something else.
 pub fn open(path: &Path) -> Result<DbFile, Error> {
+    check_regular(path)?;
     let file = DbFile::open(path).map_err(|error| match error {
         backend::Error::Io { source, .. } => file_error("open", path, &source),
         error => Error::other(error),
@@ -102,12 +114,6 @@ pub fn open(path: &Path) -> Result<DbFile, Error> {
     }
 
     let name = path.display();
-    // A pipe has no length, and does not support random access.
-    if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
-        return Err(Error::other(format!(
-            "{name} is not a regular file: save the data to a file first"
-        )));
-    }
     if file.is_empty() {
         return Err(Error::other(format!("{name} is empty")));
     }
@@ -179,7 +185,7 @@ pub(crate) fn verify(path: &Path, reporter: Reporter) -> Result<bool, Error> {
     first.map_or(Ok(false), |fault| Err(corrupt(path, fault)))
 }
 
-fn corrupt(path: &Path, why: impl Display) -> Error {
+pub(crate) fn corrupt(path: &Path, why: impl Display) -> Error {
     Error::other(format!("{} is corrupt; copy or save it again: {why}", path.display()))
 }
 

@@ -94,7 +94,7 @@ impl Stored {
         selection: Selection,
     ) -> Result<Stored, Failure> {
         let text = flags.text(flag.name);
-        if text.contains("://") {
+        if is_url(text) {
             return Ok(Stored::Backup(Box::new(fetch(text, flags)?), selection));
         }
         match selection.target {
@@ -139,6 +139,10 @@ pub(crate) fn open_file(
     Ok(keys)
 }
 
+fn is_url(text: &str) -> bool {
+    text.contains("://") || text.starts_with("file:")
+}
+
 /// Describes the point of a backup that a state has reached.
 pub(crate) fn point(state: &State) -> String {
     format!("revision {} ({})", state.progress.revision, Moment(state.progress.time_ms))
@@ -172,6 +176,11 @@ pub(crate) fn apply_backup_url(flags: &mut Flags) -> Outcome {
                 "--from is required: give the URL of the backup, or set {URL_VARIABLE}"
             ))
         })?;
+        if !is_url(&url) {
+            return Err(Failure::bad_args(format!(
+                "{URL_VARIABLE} must be a URL, such as file:///DIR"
+            )));
+        }
         flags.set(flag, &url).map_err(Failure::bad_args)?;
     }
     Ok(())

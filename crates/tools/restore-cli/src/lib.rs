@@ -3,8 +3,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::path::Path;
-
 use api::ids::RaftIndex;
 use backup::{
     names::Timeline,
@@ -15,7 +13,7 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
     progress,
 };
-use restore::{Error, Fetch, Reporter, lacks_zone, now_ms, parse_time};
+use restore::{Error, Reporter, lacks_zone, now_ms, parse_time};
 
 /// The reporter of a command, which writes to standard error.
 pub const REPORTER: Reporter = Reporter { begin: progress::begin, warn: progress::warn };
@@ -46,7 +44,7 @@ pub const INDEX: Flag = Flag::new(
 );
 
 /// Gives an error its exit code. `?` alone yields the general one, which is wrong after a call that
-/// checks arguments, such as [`Fetch::plan`].
+/// checks arguments, such as [`restore::Fetch::plan`].
 pub fn failure(error: Error) -> Failure {
     match error {
         Error::Arguments(message) => Failure::bad_args(message),
@@ -61,13 +59,6 @@ fn given<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a Flags> {
 
 fn text<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a str> {
     given(flags, flag).map(|flags| flags.text(flag.name)).filter(|text| !text.is_empty())
-}
-
-/// Opens the backup that [`FROM`] names, with the keys in [`KEY_FILE`].
-pub fn open(flags: &Flags) -> Result<Fetch, Failure> {
-    let missing = || Failure::bad_args("--from is required: give the URL of the backup");
-    let url = text(flags, &FROM).ok_or_else(missing)?;
-    Fetch::open(url, text(flags, &KEY_FILE).map(Path::new), REPORTER).map_err(failure)
 }
 
 /// Parses whichever of [`AT`], [`REVISION`], [`INDEX`] and [`TIMELINE`] the command has.

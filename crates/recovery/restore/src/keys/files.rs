@@ -1,7 +1,7 @@
 //! Opens the keys in a snapshot, in a copy of a database, or in a stopped member's data directory.
 //!
-//! Nothing is written, and the whole source is verified before its first key is returned. Its locks
-//! are then released, so that a long read does not keep a member from starting.
+//! Nothing is written, and the whole source is verified before its first key is returned. No lock
+//! is held, so a member can start meanwhile. The read fails once that member writes.
 
 use std::{
     fs,
@@ -11,7 +11,7 @@ use std::{
 
 use api::range::KeyRange;
 use backend::{
-    Backend,
+    Backend, Bucket,
     engine::{DB_NAME, Share, open_db},
     snapshot::FileStore,
 };
@@ -30,51 +30,58 @@ use crate::{
 impl Keys {
     /// Opens a file or a data directory, of which only the keys of `range` will be read.
     pub fn open(path: &Path, range: &KeyRange, reporter: Reporter) -> Result<Keys, Error> {
-        let dir = data_dir(path)?;
-        let place = match dir.as_ref().filter(|dir| dir.has_backend()) {
-            Some(dir) => Place::of(&dir.backend_file())?,
-            None => Place::Copied,
-        };
-        if matches!(place, Place::Running) {
-            return Err(in_use(path));
-        }
-
-        // A database that is copied with its path has no WAL.
-        let dir = dir.filter(|dir| path.is_dir() || dir.wal().exists());
-        let path = dir.as_ref().map_or(path.to_owned(), current_database);
+        let (path, wal) = files_of(path)?;
+        // Opening a pipe would wait for a writer.
+        snapshot::check_regular(&path)?;
         let file = fs::File::open(&path).map_err(|error| file_error("open", &path, &error))?;
         let before = file.metadata().map_err(|error| file_error("stat", &path, &error))?;
-        let load = |backend| match &dir {
-            Some(dir) => with_wal(backend, dir, &path, range, reporter),
+        let load = |backend: Arc<dyn Backend>, has_lost_meta| match &wal {
+            Some(wal) => with_wal(backend, wal, &path, range, reporter),
+            None if has_lost_meta => {
+                Err(snapshot::corrupt(&path, "a meta page is invalid, so a commit may be missing"))
+            }
             None => Keys::of(backend, range),
         };
 
-        let keys = match snapshot::is_backend(&path) {
-            true => load(Arc::new(snapshot::open_backend(&path, reporter)?))?,
-            false => of_bbolt(&path, dir.is_none(), reporter, &load)?,
+        let keys = if snapshot::is_backend(&path) {
+            let backend = snapshot::open_backend(&path, reporter)?;
+            let has_lost_meta = backend.has_lost_meta;
+            load(Arc::new(backend), has_lost_meta)?
+        } else {
+            of_bbolt(&path, wal.is_none(), reporter, &load)?
         };
         Ok(Keys { file: Some((file, before)), ..keys })
     }
 }
 
-/// Returns the data directory that `path` is, or is a part of.
-fn data_dir(path: &Path) -> Result<Option<DataDir>, Error> {
-    if !path.is_dir() {
-        return Ok(data_dir_of(path).map(|root| locate(&root)));
+/// Returns the database that `path` means, and its WAL if it is among a member's files.
+fn files_of(path: &Path) -> Result<(PathBuf, Option<PathBuf>), Error> {
+    let whole = path.canonicalize().map_err(|error| file_error("open", path, &error))?;
+    let mut db = path.to_owned();
+    if whole.is_dir() && data_dir_of(path).is_none() {
+        let snaps = [whole.join("member/snap"), whole.join("snap"), whole.clone()];
+        let is_snap = |dir: &PathBuf| dir.ends_with("snap") && dir.try_exists().unwrap_or(true);
+        let Some(snap) = snaps.into_iter().find(is_snap) else {
+            return Err(Error::other(format!(
+                "{} is not a data directory, because it has no member/snap: name a snapshot or a \
+                 `db` file, or give a continuous backup as file://{}",
+                path.display(),
+                whole.display()
+            )));
+        };
+        db = snap.join(DB_NAME);
     }
 
-    let whole = path.canonicalize().map_err(|error| file_error("stat", path, &error))?;
-    let roots = whole.ancestors().zip(["", "member", "member/snap"]);
-    let mut roots = roots.filter(|(_, part)| whole.ends_with(part));
-    match roots.find(|(root, _)| root.join("member/snap").is_dir()) {
-        Some((root, _)) => Ok(Some(locate(root))),
-        None => Err(Error::other(format!(
-            "{} is not a data directory, because it has no member/snap: name a snapshot or a `db` \
-             file, or give a continuous backup as file://{}",
-            path.display(),
-            whole.display()
-        ))),
+    let Some(dir) = data_dir_of(&db).map(|root| locate(&root)) else {
+        // A copy of `member` may have another name.
+        let real = db.canonicalize().ok().filter(|db| db.ends_with("snap/db"));
+        let wal = real.and_then(|db| Some(db.parent()?.with_file_name("wal")));
+        return Ok((db, wal.filter(|wal| whole.is_dir() || wal.exists())));
+    };
+    if dir.has_backend() && matches!(Place::of(&dir.backend_file())?, Place::Running) {
+        return Err(in_use(path));
     }
+    Ok((current_database(&dir), Some(dir.wal().to_owned())))
 }
 
 /// Returns the database that the member's WAL completes.
@@ -90,21 +97,30 @@ fn of_bbolt(
     path: &Path,
     is_copy: bool,
     reporter: Reporter,
-    load: &(dyn Fn(Arc<dyn Backend>) -> Result<Keys, Error> + Sync),
+    load: &(dyn Fn(Arc<dyn Backend>, bool) -> Result<Keys, Error> + Sync),
 ) -> Result<Keys, Error> {
     let name = path.display();
-    let lock = snapshot::open(path)?;
-    if !lock.try_lock(Share::Readers).map_err(|error| file_error("lock", path, &error))? {
+    let is_unlocked = snapshot::open(path)?.try_lock(Share::Readers);
+    if !is_unlocked.map_err(|error| file_error("lock", path, &error))? {
         return Err(in_use(path));
     }
     let db = open_db(path)
         .map_err(|error| Error::other(format!("{name} is truncated or not a snapshot: {error}")))?;
     let mark = db.mark();
+    let has_lost_meta = db.has_lost_meta();
+    let load = move || {
+        for bucket in [Bucket::Key, Bucket::Meta].map(Bucket::name) {
+            if db.bucket(bucket.as_bytes())?.is_none() {
+                let why = format!("it has no bucket {bucket}, unlike a database of etcd");
+                return Err(snapshot::corrupt(path, why));
+            }
+        }
+        load(Arc::new(FileStore::new(db)?), has_lost_meta)
+    };
 
     let (has_checksum, keys) = std::thread::scope(|scope| {
-        let loading = std::thread::Builder::new()
-            .spawn_scoped(scope, || load(Arc::new(FileStore::new(db)?)))
-            .map_err(Error::other)?;
+        let loading =
+            std::thread::Builder::new().spawn_scoped(scope, load).map_err(Error::other)?;
         let has_checksum = snapshot::verify(path, reporter)?;
         let keys = loading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         Ok::<_, Error>((has_checksum, keys))
@@ -128,7 +144,7 @@ fn of_bbolt(
 /// Adds the committed writes that only the WAL has, in memory.
 fn with_wal(
     backend: Arc<dyn Backend>,
-    dir: &DataDir,
+    wal: &Path,
     database: &Path,
     range: &KeyRange,
     reporter: Reporter,
@@ -136,16 +152,17 @@ fn with_wal(
     let unusable = |error| match error {
         tail::Error::Open(_) | tail::Error::Backend(_) => Error::other(error),
         error => Error::other(format!(
-            "the WAL in {} cannot be used: {error}. To read the data without the writes that only \
-             the WAL has, copy {} to another directory and read the copy",
-            dir.wal().display(),
+            "the WAL in {} cannot be used: {error}. If it is elsewhere, link it to that path. To \
+             read the data without the writes that only the WAL has, copy {} to another directory \
+             and read the copy",
+            wal.display(),
             database.display()
         )),
     };
-    if let Ok(Some(torn)) = wal::Wal::torn_tail(&OsFs, dir.wal()) {
+    if let Ok(Some(torn)) = wal::Wal::torn_tail(&OsFs, wal) {
         (reporter.warn)(&torn.to_string());
     }
-    let log = Log::read(&OsFs, dir.wal()).map_err(|error| unusable(error.into()))?;
+    let log = Log::read(&OsFs, wal).map_err(|error| unusable(error.into()))?;
 
     let (keys, tail) = match tail::inspect(&*backend, &log).map_err(unusable)? {
         tail if !tail.has_committed => (Keys::of(backend, range)?, tail),

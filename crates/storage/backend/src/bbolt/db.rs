@@ -53,6 +53,11 @@ impl<S: Source> Db<S> {
             && older.is_ok_and(|it| it.root == self.meta.root)
     }
 
+    /// Returns whether one meta page is invalid, so that the last commit may be missing.
+    pub fn has_lost_meta(&self) -> bool {
+        [0, self.meta.page_size.into()].into_iter().any(|at| read_meta(&self.source, at).is_err())
+    }
+
     /// Returns the size of all pages, which is the size of a copy of the file.
     pub fn size(&self) -> u64 {
         self.meta.high_water * u64::from(self.meta.page_size)
