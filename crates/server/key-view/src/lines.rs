@@ -17,12 +17,11 @@ pub fn changed(
     if before == after {
         return writeln!(out, "  {}", paint.faint("(value unchanged)"));
     }
-    let before = text(before, show);
-    let after = text(after, show);
-    if before == after {
+    let [old, new] = [before, after].map(|value| text(value, show));
+    if old == new {
         return writeln!(out, "  {}", paint.faint("(only hidden fields or the encoding changed)"));
     }
-    for (at, hunk) in hunks(&before, &after).iter().enumerate() {
+    for (at, hunk) in hunks(&old, &new).iter().enumerate() {
         if at > 0 {
             writeln!(out, "  {}", paint.faint("..."))?;
         }
@@ -30,7 +29,18 @@ pub fn changed(
             line(change.tag, change.text, paint, out)?;
         }
     }
+
+    if !show.secrets && new.contains("(hidden") {
+        let revealed = [before, after].map(|value| text(value, Show { secrets: true, ..show }));
+        if count_changes(&revealed) > count_changes(&[old, new]) {
+            writeln!(out, "  {}", paint.faint("(hidden fields changed too)"))?;
+        }
+    }
     Ok(())
+}
+
+fn count_changes([old, new]: &[String; 2]) -> usize {
+    hunks(old, new).iter().flatten().filter(|change| change.tag != ChangeTag::Equal).count()
 }
 
 /// Prints every line of a value with the marker for `tag`.

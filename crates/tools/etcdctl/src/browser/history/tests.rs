@@ -183,5 +183,9 @@ fn value_diffs_show_context_and_hide_secrets() {
         |value| format!(r#"{{"apiVersion":"v1","kind":"Secret","data":{{"p":"{value}"}}}}"#);
     let hidden = "  (only hidden fields or the encoding changed)\n";
     assert_eq!(changed(&secret("YWFh"), &secret("YmJi")), hidden);
+    let renamed = secret("YmJi").replace("\"data", "\"type\":\"tls\",\"data");
+    let both = changed(&secret("YWFh"), &renamed);
+    assert!(both.ends_with("  (hidden fields changed too)\n"), "{both}");
+    assert!(!changed(&secret("YmJi"), &renamed).contains("changed too"));
     assert_eq!(changed("\x1b[2J", "\x07"), "  - \"\\x1b[2J\"\n  + \"\\a\"\n");
 }
