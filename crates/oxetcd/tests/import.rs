@@ -54,6 +54,7 @@ fn a_prefix_is_copied_with_any_bytes_and_a_second_import_writes_nothing() {
         check(&to, &format!("{flags} --dry-run"), &file, 0, "~ /a/7\n  - other\n  + 007\n");
         assert_eq!(revision(&to), before);
         check(&to, "--yes", &file, 0, "and 0 to be deleted");
+        check(&to, &format!("{flags} --yes --exclude /a/s*"), &file, 0, "and 0 to be deleted");
         check(&to, &format!("{flags} --yes"), &file, 0, "- /a/surplus\n");
 
         let before = revision(&to);
@@ -81,12 +82,17 @@ fn nothing_is_written_for_a_file_that_is_doubtful() {
         ("--prune --prefix /a/", &limited, "only some keys"),
         ("--prune", "keys: [{key: /a/1, value: new}]", "has no `prefix`"),
         ("--prune --prefix=", &whole, "--prefix is empty"),
+        ("--prune --prefix /a", &whole, "covers keys that"),
+        ("--prune --exclude /a", &whole, "has no keys"),
         ("--prefix /b/", &whole, "does not have the prefix /b/"),
         ("--brief", &whole.replace("end:", "- key: /a/3\nend:"), "missing field `value` at line 8"),
         ("--brief", &stdout(&member, "ctl get /a/ --prefix --keys-only -w json"), "--keys-only"),
     ] {
         check(&member, &format!("{flags} --yes"), file, 1, cause);
     }
+    member.check("ctl export ", 128, "the prefix is empty");
+    member.check("ctl snapshot save saved", 0, "");
+    member.check("ctl import saved --yes", 1, "it is a snapshot");
     check(&member, "--brief", &whole, 128, "add --yes");
 
     fs::File::create(member.path("large")).unwrap().set_len((2 << 30) + 1).unwrap();
@@ -127,7 +133,10 @@ fn a_leased_key_keeps_its_lease_and_does_not_come_back_unasked() {
 const ACCOUNTS: &str = "
 roles:
 - name: app
-  permissions: [{access: readwrite, prefix: /a/}, {access: readwrite, prefix: /c/}]
+  permissions:
+  - {access: read, key: /a/}
+  - {access: readwrite, prefix: /a/}
+  - {access: readwrite, prefix: /c/}
 - name: root
 users:
 - {name: cert, roles: [app]}
@@ -137,31 +146,44 @@ users:
 
 #[test]
 fn users_and_roles_are_imported_and_root_keeps_its_access() {
-    let member = Process::member(&["--bcrypt-cost=4"]);
+    import_accounts(&Process::member(&["--bcrypt-cost=4"]));
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn users_roles_and_keys_are_imported_into_etcd() {
+    let mut member = Process::member(&[]);
+    member.terminate();
+    let _etcd = member.start_etcd(&["--data-dir=etcd", "--bcrypt-cost=4"]);
+    member.check("ctl put ready 1", 0, "OK");
+    import_accounts(&member);
+}
+
+fn import_accounts(member: &Process) {
     fs::create_dir(member.path("git")).unwrap();
     fs::write(member.path("git/auth.yaml"), ACCOUNTS).unwrap();
     fs::write(member.path("git/web.txt"), "secret\r\n").unwrap();
     member.check("ctl import git/auth.yaml --yes", 1, "ROOT is not set");
-    assert_eq!(stdout(&member, "ctl role list"), "");
+    assert_eq!(stdout(member, "ctl role list"), "");
     process::stdout_of(member.tool("ctl import git/auth.yaml --yes").env("ROOT", "r")).unwrap();
     member.check("ctl auth status", 0, "false");
 
     member.check("ctl auth enable", 0, "");
     member.check("ctl import git/auth.yaml --yes --user root:r", 0, "users and roles: 0");
     let keys = "keys: [{key: /a/1, value: 1}, {key: /c/1, value: 1}]";
-    check(&member, "--yes --user web:secret", keys, 0, "Keys changed: 2");
+    check(member, "--yes --user web:secret", keys, 0, "Keys changed: 2");
     member.check("ctl export /a/ --user web:secret", 0, "Exported 1 key");
 
-    let file = stdout(&member, "ctl export --auth --user root:r");
+    let file = stdout(member, "ctl export --auth --user root:r");
     assert!(!file.contains("password") && !file.contains("$2"), "{file}");
     member.check("ctl snapshot save saved --user root:r", 0, "");
-    assert_eq!(stdout(&member, "ctl export --auth --from saved --user root"), file);
+    assert_eq!(stdout(member, "ctl export --auth --from saved --user root"), file);
 
-    let fewer = "roles: [{name: app, permissions: [{access: read, prefix: /a/}]}]\n\
+    let fewer = "roles: [{name: app, permissions: [{access: read, prefix: /a/}, {access: read, key: /a/}]}]\n\
                  users: [{name: web, roles: [app]}]";
-    check(&member, "--yes --prune --user root:r", fewer, 0, "- user cert\n");
+    check(member, "--yes --prune --user root:r", fewer, 0, "- user cert\n");
     member.check("ctl put /a/1 2 --user web:secret", 1, "permission denied");
-    assert_eq!(stdout(&member, "ctl user list --user root:r"), "root\nweb\n");
-    check(&member, "--yes --prune --user root:r", &file, 0, "+ user cert: no password");
-    assert_eq!(stdout(&member, "ctl export --auth --user root:r"), file);
+    assert_eq!(stdout(member, "ctl user list --user root:r"), "root\nweb\n");
+    check(member, "--yes --prune --user root:r", &file, 0, "+ user cert: no password");
+    assert_eq!(stdout(member, "ctl export --auth --user root:r"), file);
 }

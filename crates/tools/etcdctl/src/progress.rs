@@ -2,7 +2,7 @@
 //! error is a terminal.
 
 use std::{
-    io::{IsTerminal, Write, stderr},
+    io::{IsTerminal, Write, stderr, stdout},
     time::{Duration, Instant},
 };
 
@@ -27,18 +27,36 @@ pub(crate) struct Progress {
     unit: Unit,
     terminal: bool,
     start: Instant,
+    first_pause: Duration,
     shown: Option<Instant>,
 }
 
 impl Progress {
     pub(crate) fn new(what: impl Into<String>, unit: Unit) -> Progress {
         let terminal = stderr().is_terminal();
-        Progress { what: what.into(), unit, terminal, start: Instant::now(), shown: None }
+        Progress {
+            what: what.into(),
+            unit,
+            terminal,
+            start: Instant::now(),
+            first_pause: Duration::ZERO,
+            shown: None,
+        }
+    }
+
+    /// Counts the keys that a command has read, from the first pause on. Unless the command
+    /// `is_silent` until it ends, its output would tear the line, so that must not be a terminal.
+    pub(crate) fn of_keys(is_silent: bool) -> Progress {
+        let mut progress = Progress::new("reading", Unit::Items("keys"));
+        progress.terminal &= is_silent || !stdout().is_terminal();
+        progress.first_pause = PAUSE;
+        progress
     }
 
     /// Updates the line. With a `total`, it includes a bar.
     pub(crate) fn show(&mut self, done: u64, total: Option<u64>) {
-        if !self.terminal || self.shown.is_some_and(|shown| shown.elapsed() < PAUSE) {
+        let (since, pause) = self.shown.map_or((self.start, self.first_pause), |at| (at, PAUSE));
+        if !self.terminal || since.elapsed() < pause {
             return;
         }
         self.shown = Some(Instant::now());

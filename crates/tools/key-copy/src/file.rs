@@ -12,7 +12,7 @@ mod yaml;
 use api::kv::KeyValue;
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
-use serde_json::Value;
+use serde_json::{Value, error::Category};
 
 use crate::accounts::{Role, User, Wanted};
 use fields::{Entry, Listed, Unique};
@@ -22,6 +22,7 @@ pub use write::{Writer, write_accounts};
 /// The largest file, which is the default quota of a backend. A file is held in memory.
 pub const BYTES_MAX: u64 = 2 << 30;
 const VERSION: u64 = 1;
+const SNAPSHOT_MAGIC: &[u8] = b"\xed\xda\x0c\xed";
 
 #[derive(Debug, PartialEq)]
 pub enum Content {
@@ -59,21 +60,38 @@ struct Document {
 
 /// Parses and validates a whole file.
 pub fn read(bytes: Vec<u8>) -> Result<Content, String> {
+    if bytes.get(16..20) == Some(SNAPSHOT_MAGIC) {
+        return Err("it is a snapshot: use `etcdctl export --from` to get its keys".to_owned());
+    }
     let text = go_text::encoding::decode(&bytes)?;
     drop(bytes);
 
-    let document: Document = match text.trim_start().chars().next() {
+    let is_comment = |line: &&str| matches!(line.trim_start().chars().next(), None | Some('#'));
+    let comments: String = text.split_inclusive('\n').take_while(is_comment).collect();
+    let rest = &text[comments.len()..];
+    let document: Document = match rest.trim_start().chars().next() {
         None => return Err("the file is empty".to_owned()),
         // A YAML parser would hold all tokens of the outermost braces in memory.
-        Some('{') => serde_json::from_str(&text).map_err(|error| match error.is_eof() {
-            true => format!("the file was cut short at line {}", error.line()),
-            false => error.to_string(),
-        })?,
+        Some('{') => {
+            // The lines of the comments still count.
+            let blank = "\n".repeat(comments.lines().count());
+            let json = if blank.is_empty() { rest } else { &(blank + rest) };
+            serde_json::from_str(json).map_err(|error| match error.classify() {
+                Category::Eof => format!("the file was cut short at line {}", error.line()),
+                Category::Syntax => format!("invalid JSON: {error}"),
+                _ => error.to_string(),
+            })?
+        }
         Some(_) => yaml::from_str(&text)?,
     };
     match document.version {
         Some(VERSION) if !document.end => Err(format!(
             "the file was cut short at line {}: it has `version`, but no `end: true`",
+            text.lines().count()
+        )),
+        // A tool that sorts the fields makes `version` the last.
+        None if document.end => Err(format!(
+            "the file was cut short at line {}: it has `end: true`, but no `version`",
             text.lines().count()
         )),
         Some(VERSION) | None => document.content(),
@@ -106,7 +124,6 @@ impl Document {
                 let users = self.users.map_or(Vec::new(), |users| users.0);
                 Ok(Content::Accounts(Wanted { roles, users }))
             }
-            (None, None) if !has_accounts => Err("the file has no keys, users or roles".to_owned()),
             _ => Err("expected either `keys`, or `users` and `roles` without a prefix".to_owned()),
         }
     }

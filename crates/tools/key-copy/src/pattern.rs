@@ -1,7 +1,7 @@
 //! Selects keys by name, prefix or wildcard pattern. In a pattern, `*` matches any bytes and `?`
 //! matches one, but neither matches `/`.
 
-use api::{etcdserverpb::RangeRequest, kv::KeyValue};
+use api::etcdserverpb::RangeRequest;
 use bytes::Bytes;
 use client::kv::get;
 use go_flags::{
@@ -70,11 +70,6 @@ impl Exclusions {
             true => Err(Failure::bad_args("invalid --exclude: the pattern is empty")),
             false => Ok(Exclusions(patterns.to_vec())),
         }
-    }
-
-    pub fn without(&self, mut kvs: Vec<KeyValue>) -> Vec<KeyValue> {
-        kvs.retain(|kv| !self.contain(&kv.key));
-        kvs
     }
 
     /// Returns whether a pattern matches the key, or a path that the key is below.

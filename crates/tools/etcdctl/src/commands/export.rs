@@ -1,6 +1,6 @@
 //! `export`: prints keys, or users and roles, as a file for `import`.
 
-use std::io::{IsTerminal, Write, stdout};
+use std::io::Write;
 
 use api::etcdserverpb::{
     AuthRoleGetRequest, AuthRoleListRequest, AuthUserGetRequest, AuthUserListRequest,
@@ -12,7 +12,7 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use key_copy::{
-    file::{Writer, write_accounts},
+    file::{BYTES_MAX, Writer, write_accounts},
     source::prefixed,
 };
 use key_view::{decode::Style, keyspace::Origin};
@@ -21,7 +21,7 @@ use restore::Accounts;
 use super::apply::is_json;
 use crate::{
     browser::tree::ls::{REV, keys_text},
-    progress::{Progress, Unit},
+    progress::Progress,
     session::Session,
     source::{self, with_source},
 };
@@ -54,6 +54,10 @@ fn run(invocation: &Invocation) -> Outcome {
     let is_auth = invocation.flags.bool("auth");
     let prefix = match invocation.args.as_slice() {
         [] if !is_auth || !invocation.flags.changed(REV.name) => &[][..],
+        // The file of an unset variable would let --prune delete any key.
+        [prefix] if prefix.is_empty() => {
+            return Err(Failure::bad_args("the prefix is empty; to export all keys, omit it"));
+        }
         [prefix] if !is_auth => prefix,
         _ if is_auth => return Err(Failure::bad_args("--auth takes neither a prefix nor --rev")),
         _ => return Err(Failure::bad_args("export expects at most one prefix")),
@@ -70,14 +74,15 @@ fn export_keys(session: &Session, style: Style, prefix: &[u8]) -> Outcome {
     let (source, revision) = source::pinned(session, keys, range.start())?;
 
     let mut out = printer::buffered_stdout();
-    let mut progress = Progress::new("exporting", Unit::Items("keys"));
+    let mut progress = Progress::of_keys(false);
     let mut writer = Writer::new(style, prefix);
     let mut pages = source.range(prefixed(prefix));
+    let mut bytes = 0;
     while let page @ [_, ..] = &pages.pop_page()?[..] {
-        out.write_all(writer.page(page).as_bytes())?;
-        if !stdout().is_terminal() {
-            progress.show(writer.count, None);
-        }
+        let text = writer.page(page);
+        out.write_all(text.as_bytes())?;
+        bytes += text.len() as u64;
+        progress.show(writer.count, None);
     }
     drop(progress);
 
@@ -85,6 +90,11 @@ fn export_keys(session: &Session, style: Style, prefix: &[u8]) -> Outcome {
     out.write_all(writer.finish().as_bytes())?;
     out.flush()?;
     eprintln!("Exported {count} at revision {revision}");
+    if bytes > BYTES_MAX {
+        eprintln!(
+            "Warning: this is too large for `etcdctl import`; export longer prefixes instead"
+        );
+    }
     Ok(())
 }
 

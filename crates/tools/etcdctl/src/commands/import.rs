@@ -71,7 +71,7 @@ pub(crate) static COMMAND: Command = Command::new(
 const PREFIX: Flag = Flag::new(
     "prefix",
     Kind::Text,
-    "prefix that all keys of the file have and that --prune covers, instead of the file's own",
+    "prefix that all keys of the file have and that --prune covers (default: the file's own)",
 );
 
 fn run(invocation: &Invocation) -> Outcome {
@@ -87,9 +87,11 @@ fn run(invocation: &Invocation) -> Outcome {
     let invalid = |why: String| Failure::error(format!("{name}: {why}; nothing was written"));
     let bytes = read(path).map_err(|error| invalid(go_text::error::file("read", path, &error)))?;
     match file::read(bytes).map_err(invalid)? {
-        Content::Keys(file) => {
+        Content::Keys(mut file) => {
+            let exclusions = Exclusions::from_flags(&session.flags)?;
+            file.kvs.retain(|kv| !exclusions.contain(&kv.key));
             let prefix = prefix(&session.flags, &file).map_err(invalid)?;
-            import_keys(invocation, &session, asks, &prefix, file.kvs)
+            import_keys(invocation, &session, asks, &prefix, exclusions, file.kvs)
         }
         Content::Accounts(wanted) => accounts::import(&session, asks, path, &wanted, &invalid),
     }
@@ -121,9 +123,12 @@ fn prefix(flags: &Flags, file: &file::Keys) -> Result<Bytes, String> {
     };
     let refusal = match &prefix {
         _ if !flags.bool("prune") => None,
-        _ if file.kvs.is_empty() => Some("the file has no keys"),
+        _ if file.kvs.is_empty() => Some("the file has no keys to import"),
         _ if file.is_partial => Some("the file has only some keys of its range, as after --limit"),
         None => Some("the file has no `prefix`, and --prefix is not given"),
+        Some(prefix) if file.prefix.as_ref().is_some_and(|own| !prefix.starts_with(own)) => {
+            Some("--prefix covers keys that the file's `prefix` does not")
+        }
         Some(_) => None,
     };
     if let Some(why) = refusal {
@@ -146,16 +151,16 @@ fn import_keys(
     session: &Session,
     asks: bool,
     prefix: &[u8],
+    exclusions: Exclusions,
     kvs: Vec<KeyValue>,
 ) -> Outcome {
     let flags = &session.flags;
     let rules = Rules {
-        exclusions: Exclusions::from_flags(flags)?,
+        exclusions,
         missing_only: false,
         delete_newer: flags.bool("prune"),
         include_leased: flags.bool(INCLUDE_LEASED.name),
     };
-    let kvs = rules.exclusions.without(kvs);
     let Some(first) = kvs.first() else {
         eprintln!("The file has no keys to import");
         return Ok(());

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use api::authpb::permission::Type;
 use key_view::decode::text;
 use restore::Accounts;
 
@@ -15,6 +16,8 @@ use super::{Permission, ROOT, Role, User, Wanted, merged};
 pub enum Step {
     AddRole(String),
     Grant(String, Permission),
+    /// Grants the second permission, which has the same range as the first.
+    Replace(String, Permission, Permission),
     Revoke(String, Permission),
     DeleteRole(String),
     AddUser(User),
@@ -25,13 +28,16 @@ pub enum Step {
 }
 
 impl Step {
-    /// Returns whether the step adds something, and to which user or role, and what.
-    pub fn describe(&self) -> (bool, String, Option<String>) {
+    /// Returns the mark of the step as in a diff, its user or role, and what it does to that.
+    pub fn describe(&self) -> (char, String, Option<String>) {
         let named = |kind: &str, name: &str| format!("{kind} {}", text::key(name.as_bytes()));
         let (account, detail) = match self {
             Step::AddRole(role) | Step::DeleteRole(role) => (named("role", role), None),
             Step::Grant(role, permission) | Step::Revoke(role, permission) => {
                 (named("role", role), Some(permission.to_string()))
+            }
+            Step::Replace(role, old, new) => {
+                (named("role", role), Some(format!("{new}, instead of {}", old.access_name())))
             }
             Step::AddUser(user) => {
                 let from = user.password_file.as_ref().or(user.password_env.as_ref());
@@ -43,21 +49,24 @@ impl Step {
                 (named("user", user), Some(named("role", role)))
             }
         };
-        let adds = matches!(
-            self,
-            Step::AddRole(_) | Step::Grant(..) | Step::AddUser(_) | Step::GrantRole(..)
-        );
-        (adds, account, detail)
+        let mark = match self {
+            Step::AddRole(_) | Step::Grant(..) | Step::AddUser(_) | Step::GrantRole(..) => '+',
+            Step::Replace(..) => '~',
+            _ => '-',
+        };
+        (mark, account, detail)
     }
 }
 
 #[derive(Debug, Default)]
 pub struct Plan {
     pub steps: Vec<Step>,
-    /// What stays although the file lacks it.
+    /// What stays although the file lacks it, and what needs attention.
     pub notes: Vec<String>,
     /// The steps that take access away, which follow the others.
     removals: Vec<Step>,
+    /// The new users without a password.
+    passwordless: Vec<String>,
 }
 
 impl Plan {
@@ -89,9 +98,16 @@ impl Plan {
             users.remove(&user.name);
             plan.add_user(now, user)?;
         }
-        users.retain(|name| *name != ROOT);
+        plan.check_passwords()?;
 
-        plan.prune("users", users, prunes && !wanted.users.is_empty(), Step::DeleteUser);
+        let prunes_users = prunes && !wanted.users.is_empty();
+        // Deleting a role would take it from the remaining users too, but unseen.
+        for &user in users.iter().filter(|name| prunes_roles && (!prunes_users || **name == ROOT)) {
+            let lost = now.users[user].iter().filter(|role| roles.contains(role));
+            plan.removals.extend(lost.map(|role| Step::RevokeRole(user.clone(), role.clone())));
+        }
+        users.retain(|name| *name != ROOT);
+        plan.prune("users", users, prunes_users, Step::DeleteUser);
         plan.prune("roles", roles, prunes_roles, Step::DeleteRole);
         plan.removals.sort_by_key(|step| match step {
             Step::RevokeRole(user, role) if role == ROOT => 1 + u8::from(user == own),
@@ -110,7 +126,8 @@ impl Plan {
             self.steps.push(Step::AddRole(name.clone()));
         }
         if name == ROOT {
-            return Ok(());
+            let refusal = "the role root has all permissions, so it cannot list any";
+            return if role.permissions.is_empty() { Ok(()) } else { Err(refusal.to_owned()) };
         }
 
         let held = merged(now.roles.get(name).into_iter().flatten());
@@ -119,15 +136,22 @@ impl Plan {
             if !permission.is_valid() {
                 return Err(format!("role {name:?} has {permission}, which covers no key"));
             }
-            // A grant replaces the access to its range only if no other range has the same start.
-            let all =
-                now.roles.get(name).into_iter().flatten().chain(wanted.iter().map(|it| &it.0));
-            if all.filter(|other| other.key == permission.0.key).count() > 2
-                && let Some(old) = held.iter().find(|old| old.has_range_of(permission))
-            {
-                self.steps.push(Step::Revoke(name.clone(), old.clone()));
+            let grant = Step::Grant(name.clone(), permission.clone());
+            let Some(old) = held.iter().find(|old| old.has_range_of(permission)) else {
+                self.steps.push(grant);
+                continue;
+            };
+
+            let replace = Step::Replace(name.clone(), old.clone(), permission.clone());
+            let all = now.roles[name].iter().chain(wanted.iter().map(|it| &it.0));
+            if permission.0.perm_type() == Type::Readwrite {
+                self.steps.push(replace);
+            } else if all.filter(|other| other.key == permission.0.key).count() > 2 {
+                // A grant replaces a permission only if no other range has the same start.
+                self.removals.extend([Step::Revoke(name.clone(), old.clone()), grant]);
+            } else {
+                self.removals.push(replace);
             }
-            self.steps.push(Step::Grant(name.clone(), permission.clone()));
         }
 
         let surplus = held.into_iter().filter(|old| !wanted.iter().any(|it| it.has_range_of(old)));
@@ -142,6 +166,9 @@ impl Plan {
         }
         if !now.users.contains_key(name) {
             self.steps.push(Step::AddUser(user.clone()));
+            if user.password_file.is_none() && user.password_env.is_none() {
+                self.passwordless.push(name.clone());
+            }
         }
 
         let held = BTreeSet::from_iter(now.users.get(name).into_iter().flatten());
@@ -154,6 +181,25 @@ impl Plan {
                 true => self.notes.push("The user root keeps the role root.".to_owned()),
                 false => self.removals.push(Step::RevokeRole(name.clone(), role.clone())),
             }
+        }
+        Ok(())
+    }
+
+    /// A user who is created without a password can never be given one.
+    fn check_passwords(&mut self) -> Result<(), String> {
+        if self.passwordless.iter().any(|name| name == ROOT) {
+            return Err(
+                "the user root would be created without a password: give it `password_file` \
+                        or `password_env`, or first run `etcdctl user add root`"
+                    .to_owned(),
+            );
+        }
+        if !self.passwordless.is_empty() {
+            self.notes.push(format!(
+                "Warning: these new users have no `password_file` or `password_env`. They cannot be \
+                 given a password later, and need a client certificate:{}",
+                crate::list(&self.passwordless)
+            ));
         }
         Ok(())
     }

@@ -25,8 +25,8 @@ fn cluster(file: &str) -> Accounts {
 
 fn steps(now: &Accounts, file: &str, prunes: bool) -> Result<Vec<String>, String> {
     let line = |step: &Step| {
-        let (adds, account, detail) = step.describe();
-        format!("{} {account} {}", if adds { '+' } else { '-' }, detail.unwrap_or_default())
+        let (mark, account, detail) = step.describe();
+        format!("{mark} {account} {}", detail.unwrap_or_default())
     };
     let plan = Plan::new(now, &wanted(file), prunes, "ann")?;
     Ok(plan.steps.iter().map(|step| line(step).trim_end().to_owned()).collect())
@@ -70,10 +70,10 @@ users:
 - {name: new, password_env: NEW}
 ";
     let kept = [
-        "+ role app read on prefix /app/",
         "+ role app read on key k",
         "+ user web role app",
         "+ user new password from NEW",
+        "~ role app read on prefix /app/, instead of readwrite",
         "- role app read on prefix \"\"",
         "- role app read on key a range_end c",
         "- role app write on prefix \"\\xff\"",
@@ -99,6 +99,12 @@ fn a_permission_that_a_grant_would_not_replace_is_revoked_first() {
 fn only_the_kinds_that_a_file_has_are_pruned() {
     let now = cluster(NOW);
     assert_eq!(steps(&now, "roles: [{name: old}]\nusers: []", true).unwrap(), ["- role app"]);
+    let only_app = steps(
+        &cluster("roles: [{name: a}]\nusers: [{name: u, roles: [a]}]"),
+        "roles: [{name: root}]",
+        true,
+    );
+    assert_eq!(only_app.unwrap(), ["+ role root", "- user u role a", "- role a"]);
     assert!(steps(&now, "roles: []\nusers: []", true).unwrap_err().contains("--prune is refused"));
 }
 
@@ -107,6 +113,7 @@ fn a_plan_that_would_fail_halfway_is_refused() {
     for (file, cause) in [
         ("users: [{name: a, roles: [none]}]", "which `roles` lacks"),
         ("users: [{name: a, roles: [old]}]\nroles: [{name: app}]", "which `roles` lacks"),
+        ("roles: [{name: root, permissions: [{access: read, key: a}]}]", "all permissions"),
         ("users: [{name: a, password_env: A, password_file: a}]", "has both"),
         ("roles: [{name: r, permissions: [{access: read, key: b, range_end: a}]}]", "no key"),
         ("roles: [{name: r, permissions: [{access: read, key: ''}]}]", "no key"),
@@ -114,6 +121,8 @@ fn a_plan_that_would_fail_halfway_is_refused() {
         let why = steps(&cluster(NOW), file, true).unwrap_err();
         assert!(why.contains(cause), "{file}: {why}");
     }
+    let why = steps(&Accounts::default(), NOW, false).unwrap_err();
+    assert!(why.contains("root would be created without a password"), "{why}");
     for permission in ["{access: all, key: a}", "{access: read}", "{access: read, prefix: }"] {
         let file = format!("roles:\n- name: r\n  permissions:\n  - {permission}");
         assert!(read(file.into()).unwrap_err().ends_with("at line 4"), "{permission}");

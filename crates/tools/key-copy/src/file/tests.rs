@@ -81,8 +81,7 @@ fn every_truncation_of_an_export_is_refused() {
 
 #[test]
 fn unquoted_values_stay_the_text_that_was_typed() {
-    for typed in ["no", "007", "1.10", "1e3", "0x1f", "null", "~", "", "2027-01-08", "1:30", "a b"]
-    {
+    for typed in ["no", "007", "1.10", "1e3", "0x1f", "null", "~", "2027-01-08", "1:30", "a b"] {
         let file = format!("---\n# Mine\nkeys:\n  - value: {typed}  # Why\n\n    key: 1\n---\n");
         assert_eq!(keys(file).kvs, [kv("1", typed, 0)]);
     }
@@ -96,7 +95,9 @@ fn a_mistake_is_refused_with_its_line() {
         ("- key: b\n  valeu: 1", "unknown field `valeu`", 5),
         ("  key: b\n  value: 2", "duplicate field `key`", 4),
         ("- key: 0\n  value: 1\n- key: a\n  value: 2", "the key a is listed twice", 7),
-        ("- key:\n  value: 1", "the key is empty", 5),
+        ("- key: ''\n  value: 1", "the key is empty", 5),
+        ("- key: b\n  value: #ff0000", "a value is missing", 5),
+        ("prefix:", "a value is missing", 4),
         ("- key: b\n  value: [1]", "text in quotes", 5),
         ("- key: b\n  value: {\"c\": 1}", "text in quotes", 5),
         ("- key: b\n  value: {base64: '*'}", "invalid base64", 5),
@@ -112,19 +113,21 @@ fn a_mistake_is_refused_with_its_line() {
         assert!(why.contains(cause) && why.ends_with(&format!(" at line {line}")), "{rest}: {why}");
     }
 
-    let why = read("{\"keys\": [\n{\"key\": \"a\", \"value\": 1.10}]}".into()).unwrap_err();
-    assert!(why.contains("expected text in quotes at line 2"), "{why}");
+    let why = read("# Mine\n{\"keys\": [\n{\"key\": \"a\", \"value\": 1.10}]}".into()).unwrap_err();
+    assert!(why.contains("expected text in quotes at line 3"), "{why}");
     let why = read(b"keys:\n- key: a\n  value: caf\xe9\n".into()).unwrap_err();
     assert!(why.starts_with("line 3: invalid UTF-8"), "{why}");
-    for file in ["", "# Nothing\n", "{}", "prefix: /a/", "keys: []\nusers: []", "version: 2"] {
+    for file in [
+        "",
+        "# Nothing\n",
+        "{}",
+        "prefix: /a/",
+        "keys: []\nusers: []",
+        "version: 2",
+        "end: true\nkeys: []",
+    ] {
         read(file.into()).unwrap_err();
     }
-}
-
-#[test]
-fn a_blank_prefix_does_not_select_all_keys() {
-    assert_eq!(keys("prefix: \"\"\nkeys: []").prefix, Some(Bytes::new()));
-    assert_eq!(keys("prefix:\nkeys: []").prefix, None);
 }
 
 #[test]

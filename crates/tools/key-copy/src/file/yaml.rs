@@ -2,7 +2,8 @@
 //!
 //! A scalar is always the text that was typed, unless its field is a boolean or a number. So `no`,
 //! `007` and `null` stay what they are. Anchors, aliases and tags are refused, because a value
-//! that begins with their characters would silently lose that part.
+//! that begins with their characters would silently lose that part. So is a blank value, which is
+//! what a leading `#` or an unset variable of a template leaves.
 
 use std::borrow::Cow;
 
@@ -107,6 +108,9 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         }
         self.depth += 1;
         let value = match self.take()? {
+            event if is_blank(&event) => Err(Error::custom(
+                "a value is missing (write \"\" for an empty one, and quote one that begins with #)",
+            )),
             Event::Scalar(text, ..) => visitor.visit_str(&text),
             Event::SequenceStart(..) => visitor.visit_seq(&mut *self),
             Event::MappingStart(..) => visitor.visit_map(&mut *self),
@@ -129,9 +133,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         visitor.visit_u64(self.word("a number")?.parse().map_err(Error::custom)?)
     }
 
-    /// A blank `prefix`, which an unset variable of a template leaves, must not select all keys.
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.skip(is_blank)? { visitor.visit_none() } else { visitor.visit_some(self) }
+        visitor.visit_some(self)
     }
 
     /// A list whose last item was deleted is blank.

@@ -35,6 +35,7 @@ use crate::{
         self,
         tree::{OutputStyle, ls::name_node},
     },
+    progress::Progress,
     session::Session,
     source::{self, FROM, Stored, TO},
 };
@@ -154,12 +155,17 @@ pub(crate) fn sources(session: &Session, style: OutputStyle, prefix: &[u8]) -> O
     let mut counts = [0_u64; 3];
     let mut before = from.range(prefixed(prefix));
     let mut after = to.range(prefixed(prefix));
+    let mut progress = Progress::of_keys(false);
+    let mut read = 0;
     while let Some(pair) = next_pair(&mut before, &mut after)? {
+        read += 1;
+        progress.show(read, None);
         if pair.differs() {
             changed(style, &pair, show, &mut out)?;
             counts[kind(pair.values()) as usize] += 1;
         }
     }
+    drop(progress);
     summarize(style, counts, &mut out)?;
     Ok(out.flush()?)
 }

@@ -23,7 +23,7 @@ use super::{
     ls::{REV, keys_text, name_node},
     nothing_at,
 };
-use crate::browser;
+use crate::{browser, progress::Progress};
 
 pub(crate) static COMMAND: Command = Command::new(
     "du [options] [prefix]",
@@ -91,8 +91,10 @@ pub(super) async fn measure<R: Read>(
     let prefix = prefix_of(path);
     let mut tally = Tally::new(&prefix, depth);
     let mut pages = Pages::new(reader, &prefix, 0);
+    let mut progress = Progress::of_keys(true);
     while !pages.is_done() {
         tally.add(&pages.next_values().await?);
+        progress.show(tally.total.keys.unsigned_abs(), None);
     }
     if path != prefix
         && let Some(kv) = get(reader, path, pages.revision()).await?

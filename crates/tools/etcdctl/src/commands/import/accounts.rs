@@ -67,7 +67,7 @@ pub(super) fn import(
         session.run(send(&client, step.clone(), &passwords)).map_err(|error| {
             Failure::error(format!(
                 "{error}; at least {done} of {} changes were made before the failure; run the \
-                 command again to make the rest",
+                 command again to make the rest, as root if it has removed your access",
                 steps.len()
             ))
         })?;
@@ -98,13 +98,17 @@ fn password(user: &User, imported: &Path) -> Result<Option<String>, String> {
 }
 
 fn show(session: &Session, step: &Step) -> Outcome {
-    let (adds, account, detail) = step.describe();
+    let (mark, account, detail) = step.describe();
     if apply::is_json(session)? {
-        let change = if adds { "added" } else { "removed" };
+        let change = match mark {
+            '+' => "added",
+            '-' => "removed",
+            _ => "changed",
+        };
         return print_line(json!({"change": change, "account": account, "detail": detail}));
     }
     let detail = detail.map_or(String::new(), |detail| format!(": {detail}"));
-    print_line(format_args!("{} {account}{detail}", if adds { '+' } else { '-' }))
+    print_line(format_args!("{mark} {account}{detail}"))
 }
 
 async fn send(
@@ -116,7 +120,7 @@ async fn send(
         Step::AddRole(name) => {
             client.role_add(pb::AuthRoleAddRequest { name }).await?;
         }
-        Step::Grant(name, permission) => {
+        Step::Grant(name, permission) | Step::Replace(name, _, permission) => {
             let request = pb::AuthRoleGrantPermissionRequest { name, perm: Some(permission.0) };
             client.role_grant_permission(request).await?;
         }
