@@ -15,11 +15,11 @@ use key_view::{
     values::PageSize,
 };
 
-/// The most keys in one request.
+/// The most keys in one request, unless the range is very long.
 const PAGE: i64 = 1000;
 
-/// The keys of one response, and whether there are more.
-type Page = Result<(Vec<KeyValue>, bool), Failure>;
+/// The keys of one response, whether there are more, and their total if it was counted.
+type Page = Result<(Vec<KeyValue>, bool, i64), Failure>;
 
 /// Serves a range request. It may return fewer keys than the limit.
 pub type Serve<'a> = Box<dyn Fn(&RangeRequest) -> Result<RangeResponse, client::Error> + 'a>;
@@ -37,7 +37,7 @@ impl<'a> Source<'a> {
             for kv in &mut response.kvs {
                 kv.0 = Bytes::copy_from_slice(&kv.0);
             }
-            Ok((decoded(&response)?, response.more))
+            Ok((decoded(&response)?, response.more, response.count))
         };
         Source { read: Box::new(read) }
     }
@@ -54,7 +54,7 @@ impl<'a> Source<'a> {
             let rest = &kvs[kvs.partition_point(|kv| kv.key < request.key)..];
             let mut found = rest.iter().take_while(|kv| range.contains(&kv.key));
             let page = found.by_ref().take(request.limit.max(1) as usize).cloned().collect();
-            Ok((page, found.next().is_some()))
+            Ok((page, found.next().is_some(), 0))
         };
         Source { read: Box::new(read) }
     }
@@ -95,12 +95,12 @@ impl Keys<'_> {
     pub fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
         if self.page.is_empty() && !self.is_done {
             self.request.limit = self.size.keys();
-            let (kvs, has_more) = (self.read)(&self.request)?;
+            let (kvs, has_more, count) = (self.read)(&self.request)?;
             // A response that would be too large has only its first key.
             if has_more && kvs.len() == 1 {
                 self.size.restart();
             }
-            self.size.adapt(&kvs);
+            self.size.adapt(&kvs, count);
             if let Some(last) = kvs.last() {
                 self.request.key = [&last.key[..], &[0]].concat().into();
             }
