@@ -128,7 +128,9 @@ fn a_command_prints_the_same_from_every_source_as_from_its_cluster() {
         assert_same(&reads(&member, &backup), &last, "the backup");
         assert_unchanged(&member);
         member.copy(&["data/member", "renamed"]);
-        for source in [DB, "data/member", "renamed", "renamed/snap/db"] {
+        fs::rename(member.path("renamed/snap"), member.path("fast")).unwrap();
+        std::os::unix::fs::symlink("../fast", member.path("renamed/snap")).unwrap();
+        for source in [DB, "data/member", "renamed", "renamed/snap", "renamed/snap/db"] {
             member.check(&format!("ctl get /a/a --from {source}"), 0, "last");
         }
 

@@ -57,9 +57,10 @@ impl Keys {
 /// Returns the database that `path` means, and its WAL if it is among a member's files.
 fn files_of(path: &Path) -> Result<(PathBuf, Option<PathBuf>), Error> {
     let whole = path.canonicalize().map_err(|error| file_error("open", path, &error))?;
-    let mut db = path.to_owned();
+    // Any part of a data directory may be a link, so the path as it was given comes first.
+    let mut db = std::path::absolute(path).unwrap_or_else(|_| whole.clone());
     if whole.is_dir() && data_dir_of(path).is_none() {
-        let snaps = [whole.join("member/snap"), whole.join("snap"), whole.clone()];
+        let snaps = [db.join("member/snap"), db.join("snap"), db, whole.clone()];
         let is_snap = |dir: &PathBuf| dir.ends_with("snap") && dir.try_exists().unwrap_or(true);
         let Some(snap) = snaps.into_iter().find(is_snap) else {
             return Err(Error::other(format!(
@@ -74,9 +75,11 @@ fn files_of(path: &Path) -> Result<(PathBuf, Option<PathBuf>), Error> {
 
     let Some(dir) = data_dir_of(&db).map(|root| locate(&root)) else {
         // A copy of `member` may have another name.
-        let real = db.canonicalize().ok().filter(|db| db.ends_with("snap/db"));
-        let wal = real.and_then(|db| Some(db.parent()?.with_file_name("wal")));
-        return Ok((db, wal.filter(|wal| whole.is_dir() || wal.exists())));
+        let wal = [&db, &whole].into_iter().filter(|db| db.ends_with("snap/db")).find_map(|db| {
+            let wal = db.parent()?.with_file_name("wal");
+            (whole.is_dir() || wal.symlink_metadata().is_ok()).then_some(wal)
+        });
+        return Ok((if whole.is_dir() { db } else { path.to_owned() }, wal));
     };
     if dir.has_backend() && matches!(Place::of(&dir.backend_file())?, Place::Running) {
         return Err(in_use(path));
