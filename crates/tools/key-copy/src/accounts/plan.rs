@@ -136,27 +136,38 @@ impl Plan {
             if !permission.is_valid() {
                 return Err(format!("role {name:?} has {permission}, which covers no key"));
             }
-            let grant = Step::Grant(name.clone(), permission.clone());
-            let Some(old) = held.iter().find(|old| old.has_range_of(permission)) else {
-                self.steps.push(grant);
-                continue;
-            };
-
-            let replace = Step::Replace(name.clone(), old.clone(), permission.clone());
-            let all = now.roles[name].iter().chain(wanted.iter().map(|it| &it.0));
-            if permission.0.perm_type() == Type::Readwrite {
-                self.steps.push(replace);
-            } else if all.filter(|other| other.key == permission.0.key).count() > 2 {
-                // A grant replaces a permission only if no other range has the same start.
-                self.removals.extend([Step::Revoke(name.clone(), old.clone()), grant]);
-            } else {
-                self.removals.push(replace);
+            match held.iter().find(|old| old.has_range_of(permission)) {
+                Some(old) => {
+                    let all = now.roles[name].iter().chain(wanted.iter().map(|it| &it.0));
+                    let is_alone = all.filter(|other| other.key == old.0.key).count() <= 2;
+                    self.change_access(name, old, permission, is_alone);
+                }
+                None => self.steps.push(Step::Grant(name.clone(), permission.clone())),
             }
         }
 
         let surplus = held.into_iter().filter(|old| !wanted.iter().any(|it| it.has_range_of(old)));
         self.removals.extend(surplus.map(|old| Step::Revoke(name.clone(), old)));
         Ok(())
+    }
+
+    /// Changes the access to a range by way of both kinds, so that neither is missing meanwhile.
+    ///
+    /// A grant replaces a permission only if its range `is_alone` with its start. Otherwise it may
+    /// add to the old one, which is harmless only if it grants more.
+    fn change_access(&mut self, role: &str, old: &Permission, new: &Permission, is_alone: bool) {
+        let role = || role.to_owned();
+        let mut both = old.clone();
+        both.0.set_perm_type(Type::Readwrite);
+        if *old != both {
+            self.steps.push(Step::Replace(role(), old.clone(), both.clone()));
+        }
+
+        if *new != both && is_alone {
+            self.removals.push(Step::Replace(role(), both, new.clone()));
+        } else if *new != both {
+            self.removals.extend([Step::Revoke(role(), both), Step::Grant(role(), new.clone())]);
+        }
     }
 
     fn add_user(&mut self, now: &Accounts, user: &User) -> Result<(), String> {

@@ -96,6 +96,24 @@ fn a_permission_that_a_grant_would_not_replace_is_revoked_first() {
 }
 
 #[test]
+fn access_that_moves_between_roles_is_never_missing() {
+    let file = |a: &str, b: &str| {
+        let role = |name, access| {
+            format!("- {{name: {name}, permissions: [{{access: {access}, key: k}}]}}")
+        };
+        format!("roles:\n{}\n{}", role("a", a), role("b", b))
+    };
+    let expected = [
+        "~ role a readwrite on key k, instead of write",
+        "~ role b readwrite on key k, instead of read",
+        "~ role a read on key k, instead of readwrite",
+        "~ role b write on key k, instead of readwrite",
+    ];
+    let now = cluster(&file("write", "read"));
+    assert_eq!(steps(&now, &file("read", "write"), false).unwrap(), expected);
+}
+
+#[test]
 fn only_the_kinds_that_a_file_has_are_pruned() {
     let now = cluster(NOW);
     assert_eq!(steps(&now, "roles: [{name: old}]\nusers: []", true).unwrap(), ["- role app"]);
