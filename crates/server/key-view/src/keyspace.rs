@@ -161,10 +161,7 @@ impl<'a, R: Read> Pages<'a, R> {
             let bytes = if request.limit == 1 { usize::MAX } else { RESPONSE_BYTES_MAX };
             match self.reader.range_within(request, bytes).await {
                 Err(error) if error.is_too_large() && self.size.keys() > 1 => self.size.restart(),
-                page => {
-                    let page = page?;
-                    return self.take(&page).inspect(|kvs| self.size.adapt(kvs, page.count));
-                }
+                page => return self.take(&page?).inspect(|kvs| self.size.adapt(kvs)),
             }
         }
         Ok(Vec::new())

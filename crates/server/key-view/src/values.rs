@@ -13,14 +13,11 @@ const PAGE_BYTES: usize = 2 << 20;
 /// The size limit of a response with several values. It is exceeded if large values follow small
 /// ones.
 pub const RESPONSE_BYTES_MAX: usize = 4 * PAGE_BYTES;
-/// etcd counts the rest of the range for every page. Where that has more keys than this, a page may
-/// have a tenth as many, because the counting would cost far more than the reading.
-const MANY_KEYS: i64 = 100_000;
 
 /// The number of keys to request with their values, which follows the sizes in the last page.
 pub struct PageSize {
     keys: i64,
-    keys_max: i64,
+    pub keys_max: i64,
 }
 
 impl PageSize {
@@ -32,12 +29,10 @@ impl PageSize {
         self.keys
     }
 
-    /// `count` is the number of keys in the range that was requested.
-    pub fn adapt(&mut self, page: &[KeyValue], count: i64) {
+    pub fn adapt(&mut self, page: &[KeyValue]) {
         let bytes: usize = page.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
         let Some(fitting) = (PAGE_BYTES * page.len()).checked_div(bytes) else { return };
-        let keys_max = if count > MANY_KEYS { MANY_KEYS / 10 } else { self.keys_max };
-        let most = keys_max.min(self.keys * 4);
+        let most = self.keys_max.min(self.keys * 4);
         self.keys = i64::try_from(fitting).unwrap_or(most).clamp(1, most);
     }
 
@@ -66,22 +61,5 @@ impl<'a, R: Read> Values<'a, R> {
             self.read = self.pages.next_values().await?.into();
         }
         Ok(self.read.pop_front_if(|kv| kv.key == key))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_long_range_of_small_values_gets_long_pages() {
-        for (count, value_bytes, expected) in
-            [(100_000, 100, 256), (100_001, 100, 10_000), (100_001, 1 << 20, 2)]
-        {
-            let page = [KeyValue { value: vec![0; value_bytes].into(), ..KeyValue::default() }];
-            let mut size = PageSize::new(256);
-            (0..9).for_each(|_| size.adapt(&page, count));
-            assert_eq!(size.keys(), expected);
-        }
     }
 }

@@ -17,6 +17,9 @@ use key_view::{
 
 /// The most keys in one request, unless the range is very long.
 const PAGE: i64 = 1000;
+/// etcd counts the rest of the range for every page. While that has more keys than this, a page may
+/// have a tenth as many, because the counting would cost far more than the reading.
+const MANY_KEYS: i64 = 100_000;
 
 /// The keys of one response, whether there are more, and their total if it was counted.
 type Page = Result<(Vec<KeyValue>, bool, i64), Failure>;
@@ -43,7 +46,9 @@ impl<'a> Source<'a> {
     }
 
     pub fn stored(keys: restore::Keys) -> Source<'a> {
-        Source::new(Box::new(move |request| read_stored(&keys, request)))
+        // Long pages would only cost memory.
+        let uncounted = |response| RangeResponse { count: 0, ..response };
+        Source::new(Box::new(move |request| read_stored(&keys, request).map(uncounted)))
     }
 
     /// Serves a list of distinct keys.
@@ -100,7 +105,8 @@ impl Keys<'_> {
             if has_more && kvs.len() == 1 {
                 self.size.restart();
             }
-            self.size.adapt(&kvs, count);
+            self.size.keys_max = if count > MANY_KEYS { MANY_KEYS / 10 } else { PAGE };
+            self.size.adapt(&kvs);
             if let Some(last) = kvs.last() {
                 self.request.key = [&last.key[..], &[0]].concat().into();
             }
@@ -128,5 +134,32 @@ impl Keys<'_> {
     pub fn pop(&mut self) -> Result<Option<KeyValue>, Failure> {
         self.peek()?;
         Ok(self.page.pop_front())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn only_a_long_range_of_small_values_gets_long_pages() {
+        for (count, value_bytes, expected) in
+            [(100_000, 100, 1000), (100_001, 100, 10_000), (100_001, 1 << 20, 2)]
+        {
+            let limit = Cell::new(0);
+            let kv = KeyValue { value: vec![0; value_bytes].into(), ..KeyValue::default() };
+            let read = |request: &RangeRequest| -> Page {
+                limit.set(request.limit);
+                Ok((vec![kv.clone(); 2], true, count))
+            };
+            let source = Source { read: Box::new(read) };
+            let mut keys = source.range(prefixed(""));
+            for _ in 0..9 {
+                keys.pop_page().unwrap();
+            }
+            assert_eq!(limit.get(), expected);
+        }
     }
 }
