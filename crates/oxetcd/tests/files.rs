@@ -130,7 +130,8 @@ fn a_command_prints_the_same_from_every_source_as_from_its_cluster() {
         member.copy(&["data/member", "renamed"]);
         fs::rename(member.path("renamed/snap"), member.path("fast")).unwrap();
         std::os::unix::fs::symlink("../fast", member.path("renamed/snap")).unwrap();
-        for source in [DB, "data/member", "renamed", "renamed/snap", "renamed/snap/db"] {
+        std::os::unix::fs::symlink("data/member/snap", member.path("snap")).unwrap();
+        for source in [DB, "data/member", "snap", "renamed", "renamed/snap", "renamed/snap/db"] {
             member.check(&format!("ctl get /a/a --from {source}"), 0, "last");
         }
 

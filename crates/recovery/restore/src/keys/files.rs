@@ -57,29 +57,30 @@ impl Keys {
 /// Returns the database that `path` means, and its WAL if it is among a member's files.
 fn files_of(path: &Path) -> Result<(PathBuf, Option<PathBuf>), Error> {
     let whole = path.canonicalize().map_err(|error| file_error("open", path, &error))?;
-    // Any part of a data directory may be a link, so the path as it was given comes first.
-    let mut db = std::path::absolute(path).unwrap_or_else(|_| whole.clone());
-    if whole.is_dir() && data_dir_of(path).is_none() {
-        let snaps = [db.join("member/snap"), db.join("snap"), db, whole.clone()];
-        let is_snap = |dir: &PathBuf| dir.ends_with("snap") && dir.try_exists().unwrap_or(true);
-        let Some(snap) = snaps.into_iter().find(is_snap) else {
-            return Err(Error::other(format!(
-                "{} is not a data directory, because it has no member/snap: name a snapshot or a \
-                 `db` file, or give a continuous backup as file://{}",
-                path.display(),
-                whole.display()
-            )));
-        };
-        db = snap.join(DB_NAME);
+    // Any part of a data directory may be a link, so either spelling may show its layout.
+    let mut names = Vec::from_iter(std::path::absolute(path).into_iter().chain([whole.clone()]));
+    let is_dir = whole.is_dir() && data_dir_of(path).is_none();
+    if is_dir {
+        let snaps =
+            names.into_iter().flat_map(|dir| [dir.join("member/snap"), dir.join("snap"), dir]);
+        let snaps = snaps.filter(|dir| dir.ends_with("snap") && dir.try_exists().unwrap_or(true));
+        names = snaps.map(|snap| snap.join(DB_NAME)).collect();
     }
+    let Some(db) = names.first() else {
+        return Err(Error::other(format!(
+            "{} is not a data directory, because it has no member/snap: name a snapshot or a `db` \
+             file, or give a continuous backup as file://{}",
+            path.display(),
+            whole.display()
+        )));
+    };
 
-    let Some(dir) = data_dir_of(&db).map(|root| locate(&root)) else {
+    let Some(dir) = names.iter().find_map(|db| data_dir_of(db)).map(|root| locate(&root)) else {
         // A copy of `member` may have another name.
-        let wal = [&db, &whole].into_iter().filter(|db| db.ends_with("snap/db")).find_map(|db| {
-            let wal = db.parent()?.with_file_name("wal");
-            (whole.is_dir() || wal.symlink_metadata().is_ok()).then_some(wal)
-        });
-        return Ok((if whole.is_dir() { db } else { path.to_owned() }, wal));
+        let beside = names.iter().filter(|db| db.ends_with("snap/db"));
+        let mut wals = beside.filter_map(|db| Some(db.parent()?.with_file_name("wal")));
+        let wal = wals.clone().find(|wal| wal.symlink_metadata().is_ok());
+        return Ok(if is_dir { (db.clone(), wal.or(wals.next())) } else { (path.to_owned(), wal) });
     };
     if dir.has_backend() && matches!(Place::of(&dir.backend_file())?, Place::Running) {
         return Err(in_use(path));
