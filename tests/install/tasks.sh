@@ -104,3 +104,29 @@ new_member snapshots
 run etcdctl put colour red
 follow snapshots
 stop_member
+
+new_member files
+for name in default shop; do
+  run etcdctl put /registry/namespaces/$name "{\"metadata\":{\"name\":\"$name\"}}"
+done
+run etcdctl put /registry/pods/shop/web '{"apiVersion":"v1","kind":"Pod","metadata":{"name":"web"}}'
+run etcdctl put /shop/price 3
+run etcdctl put /app/color blue
+run etcdctl role add app
+for file in snapshot monday; do run etcdctl snapshot save $file.db; done
+for key in /registry/namespaces/shop /registry/pods/shop/web /shop/price; do run etcdctl del $key; done
+run etcdctl snapshot save tuesday.db
+echo '127.0.0.2 other' >>/etc/hosts
+etcd --data-dir other --listen-peer-urls http://127.0.0.2:2380 \
+  --listen-client-urls http://127.0.0.2:2379 --advertise-client-urls http://other:2379 2>"$WORK/other.log" &
+other=$!
+eventually etcdctl endpoint health --endpoints other:2379
+. "$(blocks files)" >output </dev/null
+for line in 'kind: Pod' '0 added, 2 removed, 0 changed' '+ /shop/price' 'pods  *1  restore'; do
+  run grep -qx -- "$line" output
+done
+prints '^- name: app$' cat auth.yaml
+prints '^blue$' etcdctl get /app/color --endpoints other:2379
+kill $other
+wait $other || true
+stop_member

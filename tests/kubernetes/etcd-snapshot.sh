@@ -17,7 +17,7 @@ objects() {
 has_same_objects() { objects | diff "$W/objects" -; }
 is_gone() { kubectl get namespace shop 2>&1 | grep NotFound; }
 
-cluster_starts() { start_pod store etcd && within 30 store_page /health && start_apiserver; }
+cluster_starts() { start_pod store etcd && within 30 store_page /health && start_apiserver --etcd-compaction-interval=10s; }
 snapshot_is_saved() {
   sed s/NAMESPACE/shop/ "$HERE/objects.yaml" | kubectl apply -f - && objects >"$W/objects" && etcdctl snapshot save "$W/snapshot.db"
 }

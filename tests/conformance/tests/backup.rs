@@ -241,8 +241,8 @@ async fn impossible_commands_report_the_reason() -> Result<()> {
         (&["backup", "verify", "--from", &url], "no backup"),
         (&["backup", "get-back", "--yes", "--from", &url], "expects at least one key"),
         (&["backup", "get-back", "a", "--yes", "--from", &url], "use --at or --revision"),
-        (&["backup", "get-back", "a", "--yes", "--at", "noon"], "invalid --at"),
-        (&["backup", "get-back", "a", "--yes", "--at", ""], "invalid --at"),
+        (&["backup", "get-back", "a", "--yes", "--at", "noon", "--from", &url], "invalid --at"),
+        (&["backup", "get-back", "a", "--yes", "--at", "", "--from", &url], "invalid --at"),
     ] {
         let text = output(words)?;
         ensure!(text.contains(expected) && text.contains("exit "), "{words:?}: {text}");
