@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use api::{etcdserverpb::RangeRequest, range::KeyRange};
+use api::{
+    etcdserverpb::{RangeRequest, RangeResponse},
+    range::KeyRange,
+};
 use backup::plan::{Moment, Selection, Target};
 use bytes::Bytes;
 use client::kv::get;
@@ -262,6 +265,8 @@ pub(crate) fn pinned<'a>(
         Err(error) if error.is_too_large() => {
             session.run(keys.range(RangeRequest { limit: 1, ..request.clone() }))
         }
+        // Without the count, pages stay short. Only a cluster gains from long ones.
+        Ok(response) if keys.client().is_err() => Ok(RangeResponse { count: 0, ..response }),
         response => response,
     };
     Ok((Source::new(Box::new(read)), revision))
