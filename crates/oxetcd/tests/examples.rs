@@ -32,10 +32,18 @@ const ENDLESS: [&str; 3] = ["watch", "lease keep-alive", "elect"];
 const LEASE_ID: &str = "694d77aa9e38260f";
 const MEMBER_ID: &str = "8211f1d0f64f3269";
 const PEER_ADDRESSES: [&str; 2] = ["10.0.0.2:2380", "10.0.0.3:2380"];
+/// One snapshot and one cluster stand in for those that the examples name.
+const STAND_INS: [(&str, &str); 4] = [
+    ("snapshot.db", "backup.db"),
+    ("monday.db", "backup.db"),
+    ("tuesday.db", "backup.db"),
+    (" --endpoints other:2379", ""),
+];
 
 /// Commands that need only what the earlier ones leave behind, and a part of their output.
-const STEPS: [(&str, &str); 42] = [
+const STEPS: [(&str, &str); 44] = [
     ("put", "blue"),
+    ("snapshot save", "Snapshot saved"),
     ("get", "hello"),
     ("watch", "green"),
     ("txn", "SUCCESS"),
@@ -44,6 +52,8 @@ const STEPS: [(&str, &str); 42] = [
     ("du", "/app/"),
     ("history", "- blue"),
     ("diff", "+ green"),
+    ("export", "Exported"),
+    ("import", "0 keys are to be written"),
     ("del", "green"),
     ("compaction", "compacted revision"),
     ("lock", "I hold the lock"),
@@ -51,7 +61,6 @@ const STEPS: [(&str, &str); 42] = [
     ("endpoint health", "is healthy"),
     ("endpoint status", "IS LEADER"),
     ("endpoint hashkv", "127.0.0.1"),
-    ("snapshot save", "Snapshot saved"),
     ("defrag", "Finished defragmenting"),
     ("alarm list", ""),
     ("alarm disarm", ""),
@@ -207,7 +216,8 @@ fn everyday_commands(parent: &str) -> BTreeSet<String> {
 fn the_help_of_every_everyday_command_has_an_example_that_works() {
     let member = Process::member(&["--bcrypt-cost=4", "--unsafe-no-fsync"]);
     symlink(env!("CARGO_BIN_EXE_oxetcd"), member.path("etcdctl")).unwrap();
-    let mut reader = Reader { member, replacements: Vec::new(), tried: BTreeSet::new() };
+    let replacements = STAND_INS.map(|(printed, real)| (printed, real.to_owned())).into();
+    let mut reader = Reader { member, replacements, tried: BTreeSet::new() };
 
     for (command, expected) in STEPS {
         reader.run(command, expected);
