@@ -255,7 +255,8 @@ fn an_added_member_that_founds_its_own_cluster_joins_as_printed() -> Result<()> 
         let stop = format!("Stop the server at {}", stray.client_url());
         let diagnose = async || {
             let text = String::from_utf8(both.run("doctor", &[]).await?.stdout)?;
-            ensure!(text.contains(&stop), "{text}");
+            // The advice has a placeholder until the server has published its name.
+            ensure!(text.contains(&stop) && !text.contains("NAME="), "{text}");
             Ok(text)
         };
         let text = patiently(diagnose).await?;
