@@ -11,7 +11,7 @@ use cluster::{
     advice::{Shell, command},
     binary::Binary,
     cluster::{Cluster, Options, Output, READY_LIMIT, patiently},
-    recovery::{enable_auth_without_passwords, etcdutl, wait_for_voters},
+    recovery::{enable_auth, enable_auth_without_passwords, etcdutl, wait_for_voters},
 };
 use tempfile::TempDir;
 
@@ -119,6 +119,57 @@ fn printed_commands_lead_from_a_lost_quorum_to_three_voters_without_a_password()
         promote(&bare, &replaced).await?;
         wait_for_voters(cluster, 0, 3).await?;
         has(cluster, 2, "key", VALUE).await
+    })
+}
+
+#[test]
+fn an_exported_password_goes_only_where_etcdctl_would_send_it() -> Result<()> {
+    let (options, _directory) = secured(3)?;
+    Cluster::with(options.flag("--unsafe-no-fsync"), async |cluster| {
+        enable_auth(cluster).await?;
+        spread(cluster, "key", VALUE).await?;
+        cluster.member(0).terminate().await?;
+
+        let rebuild = format!(
+            "ETCDCTL_USER=root:root etcdutl rebuild {}",
+            quoted("data-dir", &cluster.member(0).data_dir())
+        );
+        let pki = cluster.certificates().context("no certificates")?;
+        let exported = |ca| ("ETCDCTL_CACERT".to_owned(), pki.ca(ca).display().to_string());
+        let wrong = exported("peer");
+        let right = exported("client");
+        let mut shell = Shell::new()?;
+
+        shell.environment = vec![wrong];
+        let refusal = shell.run(&rebuild, "").await?;
+        ensure!(!refusal.succeeded && refusal.transcript.contains("the TLS connection failed"));
+
+        // With an exported CA, an address without a scheme means TLS.
+        shell.environment = vec![right];
+        let address = cluster.member(1).client_url().replace("https://", "");
+        let rebuild = format!("{rebuild} --endpoints={address}");
+        patiently(async || shell.run(&rebuild, "").await?.success()).await?;
+        cluster.member(0).start()?;
+        has(cluster, 0, "key", VALUE).await
+    })
+}
+
+#[test]
+fn an_exported_password_is_not_sent_in_plain_text_beside_an_exported_ca() -> Result<()> {
+    Cluster::with(Options::under_test(3)?.flag("--unsafe-no-fsync"), async |cluster| {
+        spread(cluster, "key", VALUE).await?;
+        enable_auth(cluster).await?;
+        let dir = cluster.member(0).data_dir();
+        let roster = dir.join("member/oxetcd.members");
+        patiently(async || Ok(fs::metadata(&roster).map(drop)?)).await?;
+        cluster.member(0).terminate().await?;
+
+        let shell = Shell::new()?;
+        let rebuild =
+            format!("ETCDCTL_USER=root:root etcdutl rebuild {}", quoted("data-dir", &dir));
+        let refusal = shell.run(&format!("ETCDCTL_CACERT=ca.crt {rebuild}"), "").await?;
+        ensure!(!refusal.succeeded && refusal.transcript.contains("in plain text only"));
+        patiently(async || shell.run(&rebuild, "").await?.success()).await.map(drop)
     })
 }
 

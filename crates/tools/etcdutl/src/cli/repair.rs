@@ -258,11 +258,10 @@ fn rebuild(invocation: &Invocation) -> Result<String, CommandError> {
     let is_identified = flags.changed("cert") || flags.changed("user");
     config.was_denied =
         !is_identified && outcome.as_ref().is_err_and(|it| it.is::<rebuild::Denied>());
+    // As with etcdctl, the exported CA must vouch for a server that gets the exported password.
+    config.certificates = config.certificates.or_given(&config.exported);
     if config.was_denied && variable("CERT").is_some() {
-        let exported = config.certificates.or_given(&config.exported);
-        let own = std::mem::replace(&mut config.certificates, exported);
         outcome = run(&config);
-        config.certificates = own;
     }
     if let Some(user) = variable("USER").filter(|_| config.was_denied && outcome.is_err()) {
         config.user = Some(match variable("PASSWORD") {

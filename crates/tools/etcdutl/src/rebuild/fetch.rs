@@ -202,6 +202,12 @@ impl<'a> Dialer<'a> {
             etcdctl.0.extend(certificates.for_etcdctl().settings());
         }
         if let Some((name, password)) = self.config.user.clone() {
+            let expects_tls = self.config.was_denied && !self.config.exported.is_empty();
+            ensure!(
+                config.tls.is_some() || !expects_tls || !self.config.endpoints.is_empty(),
+                "TLS files are exported, so ETCDCTL_USER is sent in plain text only to a URL in \
+                 --endpoints"
+            );
             etcdctl.0.push(("user", name.clone()));
             config.credentials = Some(Credentials::Password { name, password });
         }
@@ -224,7 +230,7 @@ impl<'a> Dialer<'a> {
         &self,
         endpoint: &Endpoint,
     ) -> Result<Option<(&Certificates, &tls::Connector)>> {
-        let is_configured = !self.config.certificates.is_empty();
+        let is_configured = !self.config.certificates.or_given(&self.config.exported).is_empty();
         if endpoint.security == Security::Plain
             || (endpoint.security == Security::Optional && !is_configured)
         {
@@ -244,9 +250,16 @@ impl<'a> Dialer<'a> {
             };
             first.get_or_insert(failure);
         }
+        let plain = match endpoint.security {
+            Security::Optional => {
+                ". If the member does not use TLS, write http:// before its address, or unset \
+                 ETCDCTL_CACERT and ETCDCTL_CERT"
+            }
+            _ => "",
+        };
         bail!(
             "the TLS connection failed: {}; specify the CA and a client certificate with \
-             --cacert, --cert and --key",
+             --cacert, --cert and --key{plain}",
             first.unwrap_or_default()
         )
     }
