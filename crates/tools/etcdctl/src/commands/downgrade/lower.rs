@@ -69,23 +69,29 @@ fn check_can_follow(
     let release = status_of(session, member, members)?.version;
     let is_far = Version::parse(&release).is_some_and(|it| it.minor > target.minor + 1);
     let client = session.client_for(member, members)?.with_timeout(session.timeout());
-    if is_far && session.run(client.inspect()).is_err_and(|error| error.is_unimplemented()) {
-        return Err(Failure::error(format!(
-            "{} runs etcd {release}, which cannot be in a cluster of version {}; nothing was changed",
-            member.name,
-            target.short()
-        )));
+    if is_far && let Err(error) = session.run(client.inspect()) {
+        let why = if error.is_unimplemented() {
+            format!(
+                "runs etcd {release}, which cannot be in a cluster of version {}",
+                target.short()
+            )
+        } else {
+            format!("did not tell whether it runs etcd or oxetcd: {error}")
+        };
+        return Err(Failure::error(format!("{} {why}; nothing was changed", member.name)));
     }
     Ok(())
 }
 
 fn wait_for(session: &Session, members: &[Member], step: Version) -> Outcome {
     let began = Instant::now();
-    while let Some((member, status)) = find_above(session, members, step)? {
+    while let Some((member, _)) = find_above(session, members, step)? {
         if began.elapsed() > STEP_LIMIT {
             return Err(Failure::error(format!(
-                "{} still has storage version {}; read its server log, and run this command again",
-                member.name, status.storage_version
+                "{} has not reached storage version {}; read its server log, and run this command \
+                 again",
+                member.name,
+                step.short()
             )));
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -101,11 +107,18 @@ fn find_above<'a>(
 ) -> Result<Option<(&'a Member, StatusResponse)>, Failure> {
     for member in members {
         let status = status_of(session, member, members)?;
-        if Version::parse(&status.storage_version) > Some(version) {
+        if storage_version(&status) > Some(version) {
             return Ok(Some((member, status)));
         }
     }
     Ok(None)
+}
+
+/// Returns the highest storage version that a member may have. etcd 3.5 reports none, and neither
+/// does a member that cannot read its own.
+fn storage_version(status: &StatusResponse) -> Option<Version> {
+    let version = Version::parse(&status.storage_version).or(Version::parse(&status.version));
+    version.map(Version::minor_only)
 }
 
 fn status_of(
@@ -120,4 +133,23 @@ fn status_of(
     let client = session.client_for(member, members).map_err(|why| failure(&why))?;
     let client = client.with_timeout(session.timeout());
     session.run(client.status(StatusRequest {})).map_err(|why| failure(&why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_without_a_storage_version_may_have_that_of_its_release() {
+        for (release, stored, expected) in
+            [("3.7.1", "3.5.0", "3.5"), ("3.7.1", "", "3.7"), ("3.5.30", "", "3.5")]
+        {
+            let status = StatusResponse {
+                version: release.into(),
+                storage_version: stored.into(),
+                ..Default::default()
+            };
+            assert_eq!(storage_version(&status).unwrap().short(), expected);
+        }
+    }
 }
