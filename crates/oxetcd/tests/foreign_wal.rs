@@ -1,4 +1,4 @@
-//! A start refuses a WAL of another history, and changes neither that nor the backend.
+//! A start refuses a WAL that is elsewhere or of another history, and changes no file.
 
 use std::{collections::BTreeMap, fs, os::unix::fs::FileExt, path::PathBuf};
 
@@ -96,4 +96,22 @@ fn a_wal_of_another_history_is_refused_and_both_still_start_with_their_own_partn
         let output = member.tool("ctl get c z --keys-only").output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), name);
     }
+}
+
+#[test]
+fn a_restore_without_the_wal_directory_is_told_where_its_wal_is() {
+    let mut member = Process::member(&[]);
+    member.check("ctl put key value", 0, "OK");
+    member.check("ctl snapshot save snapshot", 0, "");
+    member.terminate();
+    member.check("utl snapshot restore snapshot --data-dir restored", 0, "");
+
+    let [data, wal] = dirs("restored", "restored");
+    member.respawn(&[&data, &wal]);
+    member.wait_for("restored without --wal-dir, move the files of");
+    assert_eq!(member.wait().code(), Some(1));
+
+    fs::rename(member.path("restored/member/wal"), member.path("restored-wal")).unwrap();
+    member.restart_with(&[&data, &wal]);
+    member.check("ctl get key", 0, "value");
 }

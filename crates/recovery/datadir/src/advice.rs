@@ -11,6 +11,8 @@ use backend::engine::{DB_NAME, LostMeta, can_salvage};
 use go_text::quote::shell_word;
 use object_storage::envelope::Keys;
 use repair::reports::Peer;
+use vfs::os::OsFs;
+use wal::Wal;
 
 use crate::place::{DEFAULT_WAL, DataDir, quoted, with_suffix};
 
@@ -90,7 +92,17 @@ impl DataDir {
 
     /// Adds the remedies to a refusal that a missing or corrupt WAL has caused.
     pub fn without_wal(&self, refusal: impl fmt::Display) -> String {
-        let Some(sources) = self.sources_without_wal() else { return refusal.to_string() };
+        let mut refusal = refusal.to_string();
+        let default = self.root().join(DEFAULT_WAL);
+        let has_wal = |dir: &Path| Wal::exists(&OsFs, dir).ok();
+        if has_wal(self.wal()) == Some(false) && has_wal(&default) == Some(true) {
+            refusal += &format!(
+                ". If the data was restored without --wal-dir, move the files of {} to {}",
+                default.display(),
+                self.wal().display()
+            );
+        }
+        let Some(sources) = self.sources_without_wal() else { return refusal };
 
         // Among several members, only a readable WAL header identifies this one.
         let replace = match self.roster().len() > 1 && self.own_peer().is_some() {

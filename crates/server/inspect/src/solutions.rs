@@ -60,5 +60,6 @@ pub const TOKEN_KEYS: &str =
     "set pub-key in --auth-token to the public key of priv-key, or omit pub-key";
 
 pub const REMOVED: &str = "keep the data directory until you know that the removal was intended; \
-                           to rejoin, move it aside, run `etcdctl member add` unless you have, and \
-                           start the member with --initial-cluster-state=existing";
+                           to rejoin, move it and any --wal-dir aside, run `etcdctl member add` \
+                           unless you have, and start the member with \
+                           --initial-cluster-state=existing";
