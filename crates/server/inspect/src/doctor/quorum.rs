@@ -23,13 +23,15 @@ use crate::manual;
 pub(super) const IF_RUNNING: &str = "if a member that has never joined is running, add its client \
     URL to --endpoints, and run the doctor again";
 
-/// Returns a further step if the doctor cannot log in, and so sees no member list. It then cannot
+/// Returns further steps if the doctor cannot log in, and so sees no member list. It then cannot
 /// rule out that other members serve, so it offers no recovery, and leaves that check to the guide.
 pub(super) fn without_login() -> String {
+    let guide = manual::locate("docs/operate/emergency.md");
     format!(
-        "\nif this began with the addition of a member that cannot run at its peer URL, undo the \
-         addition, which needs no password: see \"If an added member cannot start\" in {}",
-        manual::locate("docs/operate/emergency.md")
+        "\nif you have a client certificate, which needs no quorum, use it instead of the password\n\
+         if this began with the addition of a member that cannot run at its peer URL, undo the \
+         addition, which needs no password: see \"If an added member cannot start\" in {guide}\n\
+         if half of the voters or more are permanently lost, see \"If the quorum is lost\" there"
     )
 }
 

@@ -121,6 +121,7 @@ fn an_addition_can_be_undone_although_no_member_can_check_a_password() {
             block(visits, 1, obstacle);
         });
         assert_eq!(text.contains("If an added member cannot start"), is_offered, "{text}");
+        assert_eq!(text.contains("permanently lost"), is_offered, "{text}");
         assert_eq!(text.contains("emergency"), is_offered, "{text}");
         assert!(!text.contains("etcdutl recover"), "{text}");
     }
