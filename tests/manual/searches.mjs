@@ -14,6 +14,7 @@ export const SEARCHES = {
     "uses too much memory",
     "keeps crashing",
     "undo a delete",
+    "member lost disk",
   ],
   "docs/reference/errors": [
     "context deadline exceeded",
@@ -105,7 +106,12 @@ export const SEARCHES = {
   "docs/operate/recovery": ["quorum loss"],
   "docs/operate/restore-keys": ["restore namespace"],
   "docs/tasks/files": ["export keys", "look inside a snapshot"],
-  "docs/operate/security": ["certificate expiry", "enable authentication", "reset password"],
+  "docs/operate/security": [
+    "certificate expiry",
+    "enable authentication",
+    "reset password",
+    "rotate CA",
+  ],
   "docs/operate/disks": ["defrag", "change data directory", "wal files not purged"],
   "docs/operate/monitoring": ["--listen-metrics-urls", "EtcdNoLeader"],
   "docs/reference/membership": ["--auto-membership"],

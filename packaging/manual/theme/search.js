@@ -33,6 +33,7 @@
     "cluster is slow": /\bhigh latency\b|\bsluggish\b/i,
     "member does not start": /\bcrash ?loop|\bkeeps (crashing|restarting)\b/i,
     "deleted by mistake": /\bundelete\b|\bundo .*delet|\baccidental/i,
+    "replace a CA": /\brotat\w* .*\bca\b|\bca rotation\b/i,
     "forgotten password": /\breset .*password|\bpassword reset\b/i,
   });
 
