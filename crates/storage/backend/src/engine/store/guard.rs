@@ -173,15 +173,21 @@ struct Changes<'t> {
     current: Option<Leaf<'t>>,
 }
 
-#[derive(Clone)]
 struct Leaf<'t> {
     page: u64,
+    /// The branch above it, or its own page if it is the root.
+    parent: u64,
     node: Node<'t>,
+    /// The rows after the last one that was looked up.
+    rest: Node<'t>,
     keys: Keys<'t>,
 }
 
 #[derive(Clone, Copy)]
 struct Shrinking<'t> {
+    parent: u64,
+    /// A key that leads to the leaf. In a corrupt branch, the start of its range may not.
+    key: &'t [u8],
     keys: Keys<'t>,
     /// The space of the rows that stay as they are.
     kept_bytes: usize,
@@ -198,10 +204,16 @@ impl<'t> Changes<'t> {
             self.current = Some(self.descend(key, &mut |_, _, _| {})?);
         }
 
-        let Leaf { page, node, keys } = self.current.clone()?;
-        let row = node.clone().seek(key).next().filter(|entry| entry.key == key);
+        // A compaction usually deletes one row after another.
+        let Leaf { page, parent, keys, ref node, ref mut rest } = *self.current.as_mut()?;
+        let row = rest.next().filter(|entry| entry.key == key).or_else(|| {
+            *rest = node.clone().seek(key);
+            rest.next().filter(|entry| entry.key == key)
+        });
         if row.is_some() || is_deletion {
-            let whole = Shrinking { keys, kept_bytes: node.used_bytes(), has_deletion: false };
+            let kept_bytes = node.used_bytes();
+            let key = row.map_or(keys.from, |row| row.key);
+            let whole = Shrinking { parent, key, keys, kept_bytes, has_deletion: false };
             let leaf = self.shrinking.entry(page).or_insert(whole);
             leaf.kept_bytes = leaf.kept_bytes.saturating_sub(row.map_or(0, Entry::used_bytes));
             leaf.has_deletion |= is_deletion;
@@ -212,14 +224,19 @@ impl<'t> Changes<'t> {
 
     /// Verifies the pages that LMDB can enter as it rebalances the tree.
     fn check_neighbours(&mut self) -> Option<()> {
-        let thin = Vec::from_iter(self.shrinking.values().copied().filter(|it| self.is_thin(it)));
+        let mut thin =
+            Vec::from_iter(self.shrinking.values().copied().filter(|it| self.is_thin(it)));
+        thin.sort_by_key(|leaf| leaf.keys.from);
+        for adjacent in thin.chunk_by(|one, next| are_adjacent(one.keys, next.keys)) {
+            self.check_side(adjacent.first()?.keys, before)?;
+            self.check_side(adjacent.last()?.keys, after)?;
+        }
+
         let mut branches = BTreeMap::new();
-        for Shrinking { keys, .. } in thin {
-            self.check_side(keys, before)?;
-            self.check_side(keys, after)?;
-            self.descend(keys.from, &mut |page, children, keys| {
+        for siblings in thin.chunk_by(|one, next| one.parent == next.parent) {
+            self.descend(siblings.first()?.key, &mut |page, children, keys| {
                 let (left, _) = branches.entry(page).or_insert((children, keys));
-                *left = left.saturating_sub(MERGES_MAX);
+                *left = left.saturating_sub(MERGES_MAX * siblings.len());
             })?;
         }
 
@@ -269,14 +286,17 @@ impl<'t> Changes<'t> {
         visit: &mut dyn FnMut(u64, usize, Keys<'t>),
     ) -> Option<Leaf<'t>> {
         let mut page = self.tree.root;
+        let mut parent = page;
         let mut keys = Keys::default();
         for level in (2..=self.tree.depth).rev() {
             let branch = self.node(page, level)?;
+            parent = page;
             visit(page, branch.entries(), keys);
             (page, keys) = keys.next_child(&mut branch.seek(key))?;
         }
         let node = self.node(page, self.tree.depth.min(1))?;
-        (keys.has(key) && keys.suit(&node)).then_some(Leaf { page, node, keys })
+        let is_valid = keys.has(key) && keys.suit(&node);
+        is_valid.then_some(Leaf { page, parent, node, rest: Node::default(), keys })
     }
 
     fn node(&mut self, page: u64, level: usize) -> Option<Node<'t>> {
@@ -285,6 +305,12 @@ impl<'t> Changes<'t> {
             false => self.tree.node(page, level),
         }
     }
+}
+
+/// Whether one entry of a branch separates two ranges. Equal keys would not prove that, because one
+/// may be corrupt.
+fn are_adjacent(one: Keys<'_>, next: Keys<'_>) -> bool {
+    one.below.is_some_and(|below| std::ptr::eq(below, next.from))
 }
 
 /// Returns a key that leads to the leaf before a range, if there is one.
