@@ -61,12 +61,22 @@ impl Escapes {
     pub const TERMINAL: Escapes = Escapes { unprintable: true, ..Escapes::JSON };
 }
 
+/// Whether a byte needs no escape in any library. Comparisons would be mispredicted in mixed text.
+const IS_PLAIN: [bool; 256] = {
+    let mut table = [false; 256];
+    let mut byte = 0;
+    while byte < 0x80 {
+        table[byte as usize] = is_plain(byte) && !matches!(byte, b'<' | b'>' | b'&');
+        byte += 1;
+    }
+    table
+};
+
 /// Appends a quoted string with the given escapes.
 pub fn string(out: &mut String, text: &str, escapes: Escapes) {
-    let is_plain = |byte| is_plain(byte) && !matches!(byte, b'<' | b'>' | b'&');
     out.reserve(text.len() + 2);
     out.push('"');
-    push_escaped(out, text, is_plain, |out, c| push(out, c, escapes));
+    push_escaped(out, text, |byte| IS_PLAIN[usize::from(byte)], |out, c| push(out, c, escapes));
     out.push('"');
 }
 

@@ -24,7 +24,7 @@ fn quoted(bytes: &[u8]) -> String {
 }
 
 /// Returns whether a byte is printable ASCII other than a double quote or a backslash.
-pub fn is_plain(byte: u8) -> bool {
+pub const fn is_plain(byte: u8) -> bool {
     matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\')
 }
 

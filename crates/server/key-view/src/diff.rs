@@ -1,9 +1,12 @@
 //! Compares two texts line by line.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub use similar::ChangeTag;
-use similar::{DiffOp, DiffableStr, TextDiff};
+use similar::{
+    Algorithm, DiffOp, DiffableStr, algorithms::IdentifyDistinct, capture_diff_deadline,
+    group_diff_ops,
+};
 
 /// The number of unchanged lines around each change.
 const CONTEXT: usize = 3;
@@ -27,12 +30,20 @@ pub struct Line<'a> {
 
 /// Returns the groups of changed lines, each with its context.
 pub fn hunks<'a>(before: &'a str, after: &'a str) -> Vec<Vec<Line<'a>>> {
-    let mut config = TextDiff::configure();
-    if before.len() + after.len() > UNTIMED_BYTES_MAX {
-        config.timeout(SEARCH_LIMIT);
-    }
+    let is_timed = before.len() + after.len() > UNTIMED_BYTES_MAX;
+    let deadline = is_timed.then(|| Instant::now() + SEARCH_LIMIT);
     let [old, new] = [before, after].map(DiffableStr::tokenize_lines);
-    let groups = config.diff_slices(&old, &new).grouped_ops(CONTEXT);
+
+    // The search compares each changed line with many others, which is quicker with numbers.
+    let lines = IdentifyDistinct::<u32>::new(&old, 0..old.len(), &new, 0..new.len());
+    let ops = capture_diff_deadline(
+        Algorithm::Myers,
+        lines.old_lookup(),
+        lines.old_range(),
+        lines.new_lookup(),
+        lines.new_range(),
+        deadline,
+    );
 
     let hunk = |group: Vec<DiffOp>| {
         let changes = group.iter().flat_map(|op| op.iter_changes(&old, &new));
@@ -44,5 +55,5 @@ pub fn hunks<'a>(before: &'a str, after: &'a str) -> Vec<Vec<Line<'a>>> {
         });
         lines.collect()
     };
-    groups.into_iter().map(hunk).collect()
+    group_diff_ops(ops, CONTEXT).into_iter().map(hunk).collect()
 }
