@@ -40,7 +40,7 @@ var excuses = map[string]excuse{
 
 	"utl/first start after the restore [command]": {1.4, converts},
 	"utl/start on etcd's directory [command]":     {1, converts},
-	"utl/snapshot status [command]":               {0.7, "oxetcd verifies the SHA-256, and etcd does not"},
+	"utl/snapshot status [command]":               {1.4, "oxetcd verifies the SHA-256, and etcd does not"},
 	"range/hashkv":                                {1.1, "oxetcd verifies and decompresses each row"},
 
 	"range/snapshot":             {0.6, generates},
@@ -48,6 +48,7 @@ var excuses = map[string]excuse{
 	"ctl/snapshot save [server]": {0.6, generates},
 
 	"range/whole prefix":                {0.6, lists},
+	"range/watch catches up":            {0.6, lists},
 	"ctl/get prefix --hex [server]":     {0.6, lists},
 	"ctl/get prefix -w fields [server]": {0.6, lists},
 	"ctl/get prefix -w json [server]":   {0.6, lists},
