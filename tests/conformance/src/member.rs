@@ -147,6 +147,14 @@ impl Member {
         self.launched.kill();
     }
 
+    /// Runs `work` while the process is suspended, so that its files do not change.
+    pub fn while_paused<T>(&mut self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.launched.pause()?;
+        let result = work();
+        self.launched.resume()?;
+        result
+    }
+
     /// Sends SIGTERM, and fails unless the server shuts down gracefully.
     pub async fn terminate(&mut self) -> Result<()> {
         let status = self.launched.stop().await.with_context(|| self.log_tail())?;

@@ -14,6 +14,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use client::{client::Client, config::Config, endpoint::Endpoint};
+use cluster::process::stdout_of;
 use conformance::{
     PATIENCE,
     member::Member,
@@ -88,14 +89,17 @@ impl Shipped {
         }
     }
 
-    /// Returns the newest entry in the `base` or `log` directory of the newest timeline.
     fn newest(&self, kind: &str) -> Result<PathBuf> {
-        let last = |directory: PathBuf| {
-            let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
-            // Incomplete uploads have this character in their names.
-            paths.filter(|path| !path.to_string_lossy().contains('#')).max().context("an object")
-        };
-        last(last(self.bucket.path().join("v1"))?.join(kind))
+        newest(self.bucket.path(), kind)
+    }
+
+    /// Copies the backup. A running member would merge and delete segments in the meantime.
+    fn copy(&mut self) -> Result<TempDir> {
+        let directory = tempfile::tempdir()?;
+        let mut copy = Command::new("cp");
+        copy.arg("-rT").args([self.bucket.path(), directory.path()]);
+        self.member.while_paused(|| stdout_of(&mut copy))?;
+        Ok(directory)
     }
 
     /// Runs `etcdutl restore`, and returns its output.
@@ -127,6 +131,26 @@ impl Shipped {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
+}
+
+/// Returns the newest entry in the `base` or `log` directory of a backup's newest timeline.
+fn newest(backup: &Path, kind: &str) -> Result<PathBuf> {
+    let last = |directory: PathBuf| {
+        let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
+        // Incomplete uploads have this character in their names.
+        paths.filter(|path| !path.to_string_lossy().contains('#')).max().context("an object")
+    };
+    last(last(backup.join("v1"))?.join(kind))
+}
+
+/// Adds a segment whose predecessors are missing to a backup that no member writes, and returns its
+/// path.
+fn add_gap(backup: &Path) -> Result<PathBuf> {
+    let newest = newest(backup, "log")?;
+    let name = newest.file_name().context("no name")?.to_string_lossy();
+    let later = newest.with_file_name(format!("0000000000100000-0000000000100000{}", &name[33..]));
+    fs::copy(&newest, &later)?;
+    Ok(later)
 }
 
 /// Writes the public key of the secret key in the file `secret` to the file `to`, and returns it.

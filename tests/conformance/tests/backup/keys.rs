@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use conformance::tool::{oxetcd, printed};
 
-use super::Shipped;
+use super::{Shipped, add_gap};
 
 const NAMESPACE: &str = "/registry/namespaces/shop";
 const ACTIVE: &str = r#"{"metadata":{"name":"shop","uid":"1"}}"#;
@@ -128,16 +128,12 @@ async fn a_history_that_ends_at_a_gap_or_a_corrupt_segment_fails() -> Result<()>
     let words = ["backup", "history", "k", "--brief", "--from", &shipped.url];
     shipped.run(&words)?;
 
-    // A segment whose predecessors are missing.
-    let newest = shipped.newest("log")?;
-    let name = newest.file_name().unwrap().to_string_lossy().into_owned();
-    let later = format!("0000000000100000-0000000000100000{}", &name[33..]);
-    std::fs::copy(&newest, newest.with_file_name(later))?;
+    let segment = add_gap(shipped.bucket.path())?;
     let history = shipped.any(&words)?;
     ensure!(history.contains("later changes are missing"), "{history}");
     ensure!(history.contains("version 1") && history.ends_with("exit 1\n"), "{history}");
 
-    for entry in std::fs::read_dir(newest.parent().unwrap())? {
+    for entry in std::fs::read_dir(segment.parent().unwrap())? {
         std::fs::write(entry?.path(), "corrupt")?;
     }
     let history = shipped.any(&words)?;

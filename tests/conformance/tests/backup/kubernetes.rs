@@ -1,7 +1,7 @@
 //! What `restore-namespace` and `restore-keys` check before they write, and how they write
 //! Kubernetes objects. The tests follow the advice of each message as it is printed.
 
-use std::{collections::BTreeSet, process::Command};
+use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
@@ -9,7 +9,7 @@ use cluster::advice::Shell;
 use conformance::tool::etcdctl;
 use serde_json::{Value, json};
 
-use super::{Shipped, client_of};
+use super::{Shipped, add_gap, client_of};
 
 const SHOP: &str = "namespaces/shop";
 const CLAIM: &str = "persistentvolumeclaims/shop/data";
@@ -218,26 +218,16 @@ async fn a_missing_permission_is_found_before_the_first_write() -> Result<()> {
 #[tokio::test]
 async fn a_deletion_that_cannot_be_located_has_advice_that_works() -> Result<()> {
     let mut shipped = Shipped::with_shop(&[]).await?;
-    let copy = |shipped: &Shipped| {
-        let directory = tempfile::tempdir()?;
-        // The member may rename a file that is being written, which the copy does not need.
-        Command::new("cp").arg("-rT").args([shipped.bucket.path(), directory.path()]).output()?;
-        anyhow::Ok(directory)
-    };
     shipped.run(&["put", "/registry/namespaces/encrypted", "k8s:enc:aescbc:v1:k:x"])?;
     shipped.shipped().await?;
-    let without_deletion = copy(&shipped)?;
+    let without_deletion = shipped.copy()?;
     shipped.delete(&[SHOP, "namespaces/encrypted"]).await?;
 
     let refused = shipped.backup("restore-namespace encrypted --dry-run")?;
     ensure!(Shell::new()?.follow(&refused, "history").await?.stdout.contains("deleted"));
 
-    // A segment whose predecessors are missing.
-    let newest = shipped.newest("log")?;
-    let with_gap = copy(&shipped)?;
-    let name = newest.file_name().context("no name")?.to_string_lossy();
-    let later = newest.with_file_name(format!("0000000000100000-0000000000100000{}", &name[33..]));
-    std::fs::copy(&newest, with_gap.path().join(later.strip_prefix(shipped.bucket.path())?))?;
+    let with_gap = shipped.copy()?;
+    add_gap(with_gap.path())?;
 
     for (directory, text) in [(&without_deletion, "not contain"), (&with_gap, "was the last one")] {
         shipped.url = format!("file://{}", directory.path().display());
