@@ -212,9 +212,9 @@ impl<'t> Changes<'t> {
         });
         if row.is_some() || is_deletion {
             let kept_bytes = node.used_bytes();
-            let key = row.map_or(keys.from, |row| row.key);
-            let whole = Shrinking { parent, key, keys, kept_bytes, has_deletion: false };
+            let whole = Shrinking { parent, key: keys.from, keys, kept_bytes, has_deletion: false };
             let leaf = self.shrinking.entry(page).or_insert(whole);
+            leaf.key = row.map_or(leaf.key, |row| row.key);
             leaf.kept_bytes = leaf.kept_bytes.saturating_sub(row.map_or(0, Entry::used_bytes));
             leaf.has_deletion |= is_deletion;
         }
