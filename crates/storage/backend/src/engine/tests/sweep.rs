@@ -53,7 +53,7 @@ fn cases(file: &[u8]) -> Vec<Damage> {
 /// Whether damage from this byte on may make one meta page unrecognizable.
 fn loses_meta_page(at: usize) -> bool {
     at < 2 * PAGE
-        && [0..1, KIND..KIND + 2, HEADER..HEADER + 4].iter().any(|it| it.contains(&(at % PAGE)))
+        && [0..1, KIND..KIND + 2, HEADER..HEADER + 8].iter().any(|it| it.contains(&(at % PAGE)))
 }
 
 /// Repairs a meta page as a start with a complete WAL does.
