@@ -85,6 +85,13 @@ impl Run<'_> {
         from: &Binary,
         to: &Binary,
     ) -> Result<()> {
+        // The search for a free name starts at the highest number that an earlier repair has left.
+        for entry in self.cluster.member(slot).data_dir().read_dir()? {
+            let path = entry?.path();
+            if path.file_stem() == Some("member.damaged".as_ref()) {
+                fs::remove_dir_all(path)?;
+            }
+        }
         for (call, file) in SWAP {
             self.cluster.make_leader(leader, READY_LIMIT).await?;
             let former = self.harm(slot, Harm::CorruptWal).await?;
