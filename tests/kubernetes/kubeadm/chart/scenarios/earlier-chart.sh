@@ -3,7 +3,9 @@
 
 copy_earlier_chart() {
   : "${EARLIER_OXETCD:?}"
-  git -C "$SOURCE" archive --prefix=earlier/ "${EARLIER_COMMIT:?}:packaging/chart" | tar -x -C "$FILES"
+  # The chart has symbolic links to the files for monitoring.
+  git -C "$SOURCE" archive "${EARLIER_COMMIT:?}:packaging" chart monitoring |
+    tar -x -C "$FILES" --transform 's/^chart/earlier/'
 }
 
 scenario_earlier_chart() {
