@@ -15,6 +15,8 @@ pack() {
   cp -L "${@:2}" "$root/usr/local/bin"
   # For conda's binaries, ldd does not print the path of the dynamic loader, so that of Bash is added.
   for library in $(ldd "${@:2}" "$BASH" 2>/dev/null | grep -oP '\s\K/\S+'); do install -D "$library" "$root$library"; done
+  # The loader needs this to find a library outside its default directories, as that of a newer GCC.
+  cp /etc/ld.so.cache "$root/etc"
   tar -C "$root" -cf "$WORK/packing/layer.tar" .
   digest=$(openssl sha256 -r <"$WORK/packing/layer.tar")
   cat >"$WORK/packing/config.json" <<END
