@@ -48,6 +48,13 @@ fn member_with_restore(flags: &[&str]) -> Process {
     member.check("ctl snapshot save old.db", 0, "");
     member.check("utl snapshot restore old.db --data-dir restored", 0, "");
     member.check("ctl del old", 0, "1");
+
+    // The member is still renaming the files of its start, and `rm` fails if one of them vanishes.
+    let exists = |name: &str| member.path("data/member").join(name).exists();
+    poll(|| {
+        let has_notes = exists("oxetcd.members") && exists("snap/oxetcd.scrub");
+        if has_notes && !exists("snap/tmp-export-db") { Ok(()) } else { Err(member.log()) }
+    });
     member
 }
 
