@@ -123,8 +123,6 @@ CHARTS = {"cost": cost, "failures": failures, "disks": disks, "distance": distan
 
 
 BREADTH = "breadth"
-# These sections can be measured without the others, so their stamps may differ.
-SEPARATE = (BREADTH, "disks")
 
 
 def draw_breadth(text: str) -> str:
@@ -145,8 +143,6 @@ def footer_of(name: str, text: str) -> str:
 
 def draw_all(sections: dict[str, str]) -> dict[str, str]:
     """Returns the SVG of each chart by its file name."""
-    common_stamp({name: text for name, text in sections.items() if name not in SEPARATE})
-
     files = {f"{BREADTH}.svg": draw_breadth(sections[BREADTH])} if BREADTH in sections else {}
     for name, chart in CHARTS.items():
         try:

@@ -10,8 +10,8 @@ from xml.etree import ElementTree
 
 import results
 from bars import Bar, Chart, draw
-from charts import BREADTH, SEPARATE, by_server, draw_all, draw_breadth, number
-from report import DATA, PASSED, ROOT, SECTIONS, measure, publish
+from charts import BREADTH, by_server, draw_all, draw_breadth, number
+from report import DATA, PASSED, ROOT, SECTIONS, SEPARATE, measure, publish
 from results import BadResults
 
 STAMP = "- oxetcd: 0.1.0, commit abc, SHA-256 11\n- etcd: 3.7.3, SHA-256 22\n- Machine: 2 cores\n"
@@ -64,6 +64,7 @@ class Published(unittest.TestCase):
         charts = {chart.name: chart.read_text(encoding="utf-8") for chart in DATA.parent.glob("*.svg")}
         self.assertEqual(sorted(sections.keys() - {BREADTH}), SECTIONS)
         self.assertEqual(charts, draw_all(sections))
+        results.common_stamp({name: text for name, text in sections.items() if name not in SEPARATE})
 
     def test_the_page_and_the_readme_name_the_measured_commits(self) -> None:
         sections = results.decode(DATA.read_text(encoding="utf-8"))
