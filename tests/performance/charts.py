@@ -122,6 +122,7 @@ def growth(text: str) -> Chart:
 CHARTS = {"cost": cost, "failures": failures, "disks": disks, "distance": distance, "growth": growth}
 
 
+# This section has a stamp of its own, so that it can be measured without the others.
 BREADTH = "breadth"
 
 
@@ -132,21 +133,23 @@ def draw_breadth(text: str) -> str:
 
     median = statistics.median(ratios.values())
     note = f"{len(ratios)} comparisons at their larger size, with a median of {median:.2f}. Lower is better."
-    return draw_ratios("CPU time as a share of etcd's", note, ratios, footer_of(BREADTH, text))
+    return draw_ratios("CPU time as a share of etcd's", note, ratios, footer_of({BREADTH: text}))
 
 
-def footer_of(name: str, text: str) -> str:
-    stamp = common_stamp({name: text})
+def footer_of(sections: dict[str, str]) -> str:
+    stamp = common_stamp(sections)
     footer = " and ".join(f"{server} {stamp[server].partition(', SHA-256')[0]}" for server in SERVERS)
     return re.sub(r", commit (\S+)", r" (\1)", footer)
 
 
 def draw_all(sections: dict[str, str]) -> dict[str, str]:
     """Returns the SVG of each chart by its file name."""
+    footer = footer_of({name: text for name, text in sections.items() if name != BREADTH})
+
     files = {f"{BREADTH}.svg": draw_breadth(sections[BREADTH])} if BREADTH in sections else {}
     for name, chart in CHARTS.items():
         try:
-            files[f"{name}.svg"] = draw(chart(sections[name]), footer_of(name, sections[name]))
+            files[f"{name}.svg"] = draw(chart(sections[name]), footer)
         except KeyError as column:
             raise BadResults(f"{name} has no column {column}") from None
         except BadResults as error:

@@ -34,8 +34,6 @@ COMMANDS = {
     "nodes-etcd": [f'"$OXETCD" bench capacity {BOTH} --nodes=64000'],
 }
 SECTIONS = sorted({*COMMANDS, *CHARTS})
-# These sections can be measured without the others. The rest must have one stamp.
-SEPARATE = (BREADTH, "disks")
 
 
 def measure(commands: list[str], oxetcd: str, etcd: str, output: Path) -> None:
@@ -82,7 +80,6 @@ def publish(outputs: list[Path], data: Path) -> None:
     sections |= {output.stem: read_section(output) for output in outputs}
     if sorted(sections.keys() - {BREADTH}) != SECTIONS:
         raise BadResults(f"expected the sections {SECTIONS}, but found {sorted(sections)}")
-    results.common_stamp({name: text for name, text in sections.items() if name not in SEPARATE})
     files = draw_all(sections) | {data.name: results.encode(sections)}
 
     data.parent.mkdir(exist_ok=True)

@@ -1,6 +1,5 @@
 """Tests the generator of the performance page, and that the published files agree with their data."""
 
-import re
 import subprocess
 import tempfile
 import unittest
@@ -11,7 +10,7 @@ from xml.etree import ElementTree
 import results
 from bars import Bar, Chart, draw
 from charts import BREADTH, by_server, draw_all, draw_breadth, number
-from report import DATA, PASSED, ROOT, SECTIONS, SEPARATE, measure, publish
+from report import DATA, PASSED, ROOT, SECTIONS, measure, publish
 from results import BadResults
 
 STAMP = "- oxetcd: 0.1.0, commit abc, SHA-256 11\n- etcd: 3.7.3, SHA-256 22\n- Machine: 2 cores\n"
@@ -64,15 +63,13 @@ class Published(unittest.TestCase):
         charts = {chart.name: chart.read_text(encoding="utf-8") for chart in DATA.parent.glob("*.svg")}
         self.assertEqual(sorted(sections.keys() - {BREADTH}), SECTIONS)
         self.assertEqual(charts, draw_all(sections))
-        results.common_stamp({name: text for name, text in sections.items() if name not in SEPARATE})
 
-    def test_the_page_and_the_readme_name_the_measured_commits(self) -> None:
+    def test_the_page_and_the_readme_name_the_measured_commit(self) -> None:
         sections = results.decode(DATA.read_text(encoding="utf-8"))
-        for page, names in [("README.md", SECTIONS), ("docs/reference/performance.md", list(sections))]:
-            for name in names:
-                stamp = results.common_stamp({name: sections[name]})
-                commit = stamp["oxetcd"].split(", ")[1].removeprefix("commit ")
-                self.assertIn(commit, (ROOT / page).read_text(encoding="utf-8"), f"{name} in {page}")
+        stamp = results.common_stamp({name: sections[name] for name in SECTIONS})
+        commit = stamp["oxetcd"].split(", ")[1].removeprefix("commit ")
+        for page in ("README.md", "docs/reference/performance.md"):
+            self.assertIn(commit, (ROOT / page).read_text(encoding="utf-8"), page)
 
 
 class Files(unittest.TestCase):
@@ -112,18 +109,15 @@ class Files(unittest.TestCase):
             self.assertRaisesRegex(BadResults, message, publish, [self.output], data)
             self.assertEqual(data.read_text(), before)
 
-    def test_a_separate_section_may_be_from_another_binary_which_its_chart_names(self) -> None:
+    def test_breadth_may_be_from_another_binary_than_the_other_sections(self) -> None:
         data = self.directory / "results.md"
-        published = DATA.read_text(encoding="utf-8")
-        for name in SEPARATE:
-            data.write_text(published, encoding="utf-8")
-            output = self.directory / f"{name}.md"
-            text = re.sub(r"commit \w+", "commit abc", results.decode(published)[name])
-            output.write_text(text + PASSED, encoding="utf-8")
+        data.write_text(DATA.read_text(encoding="utf-8"), encoding="utf-8")
+        output = self.directory / f"{BREADTH}.md"
+        output.write_text(STAMP + "\n| Case | Ratio |\n|---|--:|\n| a | 0.5 |\n" + PASSED)
 
-            publish([output], data)
-            charts = self.directory.glob("*.svg")
-            self.assertEqual([chart.stem for chart in charts if "(abc)" in chart.read_text(encoding="utf-8")], [name])
+        publish([output], data)
+        self.assertIn("(abc)", data.with_name("breadth.svg").read_text(encoding="utf-8"))
+        self.assertNotIn("(abc)", data.with_name("cost.svg").read_text(encoding="utf-8"))
 
     def test_results_of_another_congestion_control_are_refused(self) -> None:
         sections = {}
