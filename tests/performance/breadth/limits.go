@@ -41,7 +41,7 @@ var excuses = map[string]excuse{
 	"utl/first start after the restore [command]": {1.4, converts},
 	"utl/start on etcd's directory [command]":     {1, converts},
 	"utl/snapshot status [command]":               {1.4, "oxetcd verifies the SHA-256, and etcd does not"},
-	"utl/snapshot restore [command]":              {0.7, "both verify the SHA-256 and write the file"},
+	"utl/snapshot restore [command]":              {0.6, "both verify the SHA-256 and write the file"},
 	"range/hashkv":                                {1.1, "oxetcd verifies and decompresses each row"},
 
 	"range/snapshot":             {0.6, generates},
