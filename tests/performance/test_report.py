@@ -66,9 +66,10 @@ class Published(unittest.TestCase):
 
     def test_the_page_and_the_readme_name_the_measured_commit(self) -> None:
         sections = results.decode(DATA.read_text(encoding="utf-8"))
-        stamp = results.common_stamp({name: sections[name] for name in SECTIONS})
-        commit = stamp["oxetcd"].split(", ")[1].removeprefix("commit ")
-        for page in ("README.md", "docs/reference/performance.md"):
+        manual = "docs/reference/performance.md"
+        for page, names in [("README.md", SECTIONS), (manual, SECTIONS), (manual, [BREADTH])]:
+            stamp = results.common_stamp({name: sections[name] for name in names})
+            commit = stamp["oxetcd"].split(", ")[1].removeprefix("commit ")
             self.assertIn(commit, (ROOT / page).read_text(encoding="utf-8"), page)
 
 
